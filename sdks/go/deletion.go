@@ -8,6 +8,9 @@ import "fmt"
 // A retry of this call gets its first result, and never deletes a successor. The operation IDs of earlier calls end
 // with the state, so their retries may run again.
 //
+// A waiting message, a job's reply or a client's schedule creates the instance again, unless its action finds the
+// initial state and calls Delete.
+//
 // Delete panics unless the actor is an instance of a template with a state from [Own]. The turn fails until all nodes
 // have version 0.7.0.
 func (t *Turn) Delete() {

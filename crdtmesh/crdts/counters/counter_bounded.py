@@ -117,11 +117,11 @@ class BoundedCounter(DotFunType[Sums]):
     until you reclaim them. `crdtmesh state reclaim` does that in all counters, for members that were removed, replaced
     or restored. If the mesh has no record of a replica's node, as after an upgrade, it frees that replica's rights
     only while all members are upgraded and running. The operation `reclaim` frees one replica id in one counter, and
-    checks nothing:
+    checks nothing. **It is no remedy for a node that is offline or has restarted**: the unreachable holder may still be
+    selling. After a machine was destroyed, find its replica id and free its rights:
 
     ```console
-    $ crdtmesh state update shop/stock decrement 1
-    error: 'stock' has a count of 10, but this node cannot get 1 of it: f781dc49... holds 10 and cannot be reached; ...
+    $ crdtmesh state explain shop/stock
     $ crdtmesh state update shop/stock reclaim '"f781dc496cfbd7b97cdc97a313b98f3d"'
     $ crdtmesh state update shop/stock decrement 1
     ```

@@ -273,8 +273,13 @@ class Context(Generic[StateT]):
         """Deletes this instance if the turn is committed: its state, its record, its timers and its subscriptions.
 
         The turn's result and effects stay, and its changes of the state are discarded. Calls that the host has already
-        got fail as `undone`. The next call runs `init`, and creates a new instance.
+        got do not start, and fail as `undone`. The next call runs `init`, and creates a new instance. So does a waiting
+        message, a job's reply or a `client.schedule`, unless its action finds the initial state and deletes it again:
 
+            if not ctx.state:
+                ctx.delete()
+
+        Return:
         A retry of this call gets its first result, and never deletes a successor. The operation ids of earlier calls
         end with the state, as after an expiry, so their retries may run again.
 

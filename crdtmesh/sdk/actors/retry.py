@@ -34,7 +34,8 @@ class Retry:
         max_backoff: the longest pause; by default five minutes, or `backoff` if that is longer.
         on: the exception classes to retry; any other exception makes a dead letter at once. If it names
             `RightsUnreachable` itself, a sale whose stock is at an absent node is retried too, although that is a
-            refusal. The whole handler then runs again. A base class such as `Exception` is not enough.
+            refusal. The whole handler then runs again. A base class such as `Exception` is not enough. A handler that
+            calls the stock's actor should also name `Undone`, which it gets if an earlier sale was refused.
         repeat_calls: if True, the attempt after an exception makes its `ctx.actor` calls again, which suits a handler
             that undoes its calls. So does a stateless actor's pipe or forward. After a crash they are still
             deduplicated. If False, an identical write is applied once across all attempts. None is like False, but logs

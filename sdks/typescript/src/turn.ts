@@ -268,6 +268,9 @@ export class Turn {
    * A retry of this call gets its first result, and never deletes a successor. The operation ids of earlier calls end
    * with the state, so their retries may run again.
    *
+   * A waiting message, a job's reply or a client's schedule creates the instance again, unless its action finds the
+   * initial state and calls `delete`.
+   *
    * Throws unless the actor is an instance of a template with an `opaque` state. The turn fails until all nodes have
    * version 0.7.0.
    */
