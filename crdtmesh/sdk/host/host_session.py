@@ -249,6 +249,8 @@ class HostSession:
                 if not self._has_left:
                     self._turns.accept(batch, arrived_s)
                     self._is_report_wanted = batch.wants_report
+                elif batch.cancelled:  # the node ends open streams in this way
+                    self._turns.accept(pb.TurnBatch(cancelled=batch.cancelled))
                 if batch.left:
                     self._leave()
         except Exception as error:

@@ -47,6 +47,19 @@ async def test_turn_in_flight_when_the_host_stops_is_still_run(node: Node) -> No
         await host.stream.send(pb.TurnBatch(left=True))
 
 
+async def test_turn_can_be_cancelled_after_the_host_has_left(node: Node) -> None:
+    async with running(node) as host:
+        gates["never"] = asyncio.Event()
+        (idle,) = await host.send(("list", "add_slowly", "never"))
+        await host.call("echo", "say", "here")
+        host.stream.lets_go = False
+        host.host.stop()
+        assert (await host.stream.next()).leaving
+        await host.stream.send(pb.TurnBatch(left=True))
+        await host.stream.send(pb.TurnBatch(cancelled=[idle]))
+        assert [idle] == [failure.turn for failure in (await host.stream.next()).failures]
+
+
 async def test_host_comes_back_and_starts_from_the_node_s_state(node: Node) -> None:
     async with running(node) as host:
         await host.call("list", "add", "milk")
