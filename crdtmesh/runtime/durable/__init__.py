@@ -12,6 +12,7 @@ slot of a particular host (`docs/internals/decisions/runtime/job-records.md`).
     own_work        what a node runs without a majority, with `shared_calls`
     outbox_relay    moves confirmed calls out of a state; `stranded_outboxes` finds those that a crash left there
     dispatcher      in-flight limits and the start of tasks; `parking` holds the task lists that must wait
+    load_window     limits how many actors load their state for a task at once
     retry           the retry decision; `attempts` counts failures and isolates poison tasks
     completions     removals in batches, reply calls, and `dead_letters`
     call_commands   list, retry, drop and cancel, with `call_index`, `call_list` and `cancellation`

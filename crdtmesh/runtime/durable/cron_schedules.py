@@ -42,6 +42,7 @@ from crdtmesh.runtime.durable.cron_progress import (
     tick_name,
 )
 from crdtmesh.runtime.durable.cron_schedule import CronSchedule, schedule_from
+from crdtmesh.runtime.durable.load_window import LoadWindow
 from crdtmesh.runtime.durable.retry import MS_NS, TRANSIENT_DELAY_MS, UPGRADE_MS_MAX
 from crdtmesh.runtime.durable.scheduled_calls import RECHECK_NS, ScheduledCalls
 from crdtmesh.runtime.errors import ErrorCode, Outcome
@@ -82,6 +83,7 @@ class CronSchedules:
     Args:
         schedules: holds the heap of due times, and the calls of the occurrences.
         workflows: writes linearizable registers.
+        loads: shows whether tasks become due faster than they can start.
         owns: returns whether the rendezvous hash proposes this node for an actor.
         is_offered: returns whether any node has a host of an actor.
         redeclare: requests another call of `declare` for an actor, which happens only if this node owns the actor.
@@ -93,11 +95,12 @@ class CronSchedules:
         problems: by schedule, why its last write failed or its due occurrence cannot be claimed.
     """
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - components by name
         self,
         kernel: Kernel,
         schedules: ScheduledCalls,
         workflows: WorkflowRunner,
+        loads: LoadWindow,
         *,
         owns: Callable[[ActorAddress], bool],
         is_offered: Callable[[ActorAddress], bool],
@@ -108,6 +111,7 @@ class CronSchedules:
         self._kernel = kernel
         self._schedules = schedules
         self._workflows = workflows
+        self._loads = loads
         self._owns = owns
         self._is_offered = is_offered
         self._redeclare = redeclare
@@ -388,7 +392,7 @@ class CronSchedules:
         self._declare_waiting()
         if is_ahead(self._highest_ms, self._kernel.agreed_ms):
             self._reset_progress()
-        while self._ready and len(self._taking) < BUCKETS_IN_FLIGHT_MAX:
+        while self._may_claim():
             key = next(iter(self._ready))
             del self._ready[key]
             if key in self._taking:
@@ -402,9 +406,13 @@ class CronSchedules:
 
     def next_ns(self) -> int | None:
         """Returns when to call `take` next, or None. While schedules exist, `take` checks the clock every minute."""
-        if (self._ready and len(self._taking) < BUCKETS_IN_FLIGHT_MAX) or (self._backlog and self._capacity):
+        if self._may_claim() or (self._backlog and self._capacity):
             return self._kernel.now_ns
         return self._kernel.now_ns + _CLOCK_CHECK_NS if self._known else None
+
+    def _may_claim(self) -> bool:
+        """Whether a bucket can be claimed now. Claims slow down while tasks queue, so that other work stays prompt."""
+        return bool(self._ready) and len(self._taking) < (1 if self._loads.has_backlog else BUCKETS_IN_FLIGHT_MAX)
 
     def _await_lease(self, key: EntryKey) -> None:
         self._waiting[key] = None

@@ -35,6 +35,7 @@ from crdtmesh.runtime.durable.attempts import Attempts, Failures
 from crdtmesh.runtime.durable.call_index import id_of
 from crdtmesh.runtime.durable.call_queue import CallQueue
 from crdtmesh.runtime.durable.completions import Completions, Removed
+from crdtmesh.runtime.durable.load_window import LoadWindow
 from crdtmesh.runtime.durable.ownership import Ownership, Permit, Queue
 from crdtmesh.runtime.durable.parking import Parking
 from crdtmesh.runtime.durable.remote_lanes import RemoteLanes
@@ -157,6 +158,7 @@ class Dispatcher:
 
     Attributes:
         attempts: the tasks that have failed here and are still stored.
+        loads: limits how many actors load their state for a task at once.
         is_paused: no task starts, because the queue may lack older calls that a shard transfer has brought.
     """
 
@@ -189,6 +191,7 @@ class Dispatcher:
         )
         liveness.listeners.append(self._parking.wake_all)
         self.attempts = Attempts()
+        self.loads = LoadWindow()
         self.is_paused = False
         self._per_actor_max = min(IN_FLIGHT_PER_ACTOR_MAX, kernel.options.mailbox_max)
         # Slow remote systems can hold at most half of the tasks in flight.
@@ -377,13 +380,15 @@ class Dispatcher:
 
         Returns True if the result of `next_ns` may have changed.
         """
-        if not (self._runs or self._lost or self._has_news or self._parking.has_ready):
+        if not (self._runs or self._lost or self._has_news or self._parking.has_ready or self.loads.has_backlog):
             return False  # this runs twice in every pass, also on nodes without tasks
         if self._lost:
             self._charge_losses()
         written = self._completions.flush(is_urgent=not self._kernel.takes_tasks or not self._in_flight)
         for task in written:
             self._release(self._runs[task.key])
+        for task_list in self.loads.release():
+            self._parking.wake(task_list)
         has_news, self._has_news = self._has_news or bool(written) or self._parking.has_ready, False
         if not self._router.is_draining:
             self._serve_ready()
@@ -391,7 +396,7 @@ class Dispatcher:
 
     def next_ns(self) -> int | None:
         """Returns when to call `tick` or `settle` next, or None. The time may be earlier than necessary."""
-        if self._workflows.has_replies:
+        if self._workflows.has_replies or self.loads.can_release:
             return self._kernel.now_ns
         has_room = self._in_flight < IN_FLIGHT_MAX
         if has_room and (self._parking.has_ready or (self._suspects and self._suspect is None)):
@@ -430,12 +435,16 @@ class Dispatcher:
             self._parking.park(task_list, queue.name)
         if permit is Permit.NONE:
             return 0
+        if queue.needs_majority and task_list.actor not in self._lanes and self.loads.holds_back(task_list):
+            return 0
         room = min(self._capacity(task_list), IN_FLIGHT_MAX - self._in_flight)
         tasks = source.take(task_list, room, only_own=permit is Permit.OWN) if room > 0 else []
         if tasks:
             self._ownership.stand_in(queue)
         for task in tasks:
-            self._admit(_Run(task_list, queue, task))
+            run = _Run(task_list, queue, task)
+            self._admit(run)
+            self.loads.started(run.turn)
         if len(tasks) >= room:
             if self._capacity(task_list) > 0:
                 self._parking.wake(task_list)

@@ -139,6 +139,7 @@ class Scheduler:
             kernel,
             self.schedules,
             workflows,
+            self._dispatcher.loads,
             owns=router.owns,
             is_offered=lambda actor: instances.hosts.has_host(actor) or bool(instances.remote_offers.nodes(actor)),
             redeclare=self._redeclare,
