@@ -15,6 +15,7 @@ from typing import Final
 ROOT: Final = Path(__file__).resolve().parent.parent
 sys.path.append(str(ROOT))  # for `simulations` and `tests`, which are not installed
 
+from reference.actor_kinds import actor_kinds  # noqa: E402
 from reference.commands import commands, settings  # noqa: E402
 from reference.data_types import data_types  # noqa: E402
 from reference.evidence import evidence  # noqa: E402
@@ -38,6 +39,7 @@ def pages() -> dict[str, str]:
         "commands.md": ("Commands", commands),
         "python.md": ("Python SDK", python_sdk),
         "python-states.md": ("Python state classes", python_states),
+        "actor-kinds.md": ("Features by kind of actor", actor_kinds),
         "grpc.md": ("gRPC services", services),
         "http.md": ("JSON over HTTP", http),
         "membership.md": ("Gossip library API", membership),

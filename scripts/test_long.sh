@@ -80,5 +80,5 @@ stage "programs of the manual in editors" pytest -m long tests/editors
 stage "wheel" wheel
 stage "rate limits on real nodes" pytest -m long tests/e2e/test_queue_control.py
 stage "all combinations of retries" pytest -n logical -m long tests/unit/crdtmesh/runtime
-stage "long simulations" pytest -n logical --dist worksteal -m long tests/simulation
+stage "long simulations" pytest -n logical --dist worksteal -m long tests/kinds tests/simulation
 passed "make test-long"

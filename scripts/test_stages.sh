@@ -9,7 +9,7 @@ started=$(date +%s)
 work=$(mktemp -d)
 
 # `make test` runs tests/unit and these files, without the tests that are marked `slow`. `make test-all` adds the rest.
-QUICK_SEEDED=(tests/property/test_crdt_{laws,specifications}.py tests/simulation/test_seeds.py)
+QUICK_SEEDED=(tests/property/test_crdt_{laws,specifications}.py tests/simulation/test_seeds.py tests/kinds)
 QUICK_E2E=(tests/e2e/test_{crashes,levels,readme}.py)
 
 # `beside NAME COMMAND...` starts a command, and `finish NAME` waits for it and prints its output. `background` does the

@@ -1,0 +1,229 @@
+"""Each kind of actor has each feature, or gets the refusal in `table.py`. It runs on the simulated cluster."""
+
+import asyncio
+import contextlib
+import re
+
+import pytest
+
+from crdtmesh.sdk import Host
+from tests.kinds.actors import PERIOD_S, SYSTEM, Projection, Subject, release, simulate, triggered
+from tests.kinds.table import KINDS, REFUSALS, Feature, works
+
+TTL_S = 2.5 * PERIOD_S
+
+DECLARATIONS = {
+    Feature.SELF_DELETION: {},
+    Feature.TTL: {"ttl": TTL_S},
+    Feature.REVISIONS: {"revisions": 4},
+    Feature.HISTORY: {"history": "9d"},
+    Feature.PROJECTION: {"actor_class": Projection},
+}
+"""The features that get a cluster of their own, with their options. All other features are used together."""
+
+CHECKS = {}
+
+
+def checks(feature):
+    return lambda check: CHECKS.setdefault(feature, check)
+
+
+async def expect_runs(actor, trigger, count=1, after_s=3):
+    await asyncio.sleep(after_s)
+    assert count == actor.runs(trigger)
+
+
+@checks(Feature.CALL)
+async def call(actor):
+    await actor.invoke("note", "call")
+    await expect_runs(actor, "call")
+
+
+@checks(Feature.ONE_WAY_CALL)
+async def one_way_call(actor):
+    await actor.request("send", "note", "one-way")
+    await expect_runs(actor, "one-way")
+
+
+@checks(Feature.DELAYED_CALL)
+async def delayed_call(actor):
+    await actor.request("send", "note", "delayed", delay=2)
+    await expect_runs(actor, "delayed", 0, after_s=1)
+    await expect_runs(actor, "delayed")
+
+
+@checks(Feature.OUTBOX_CALL)
+async def outbox_call(actor):
+    await actor.invoke("remind")
+    await expect_runs(actor, "reminder")
+
+
+@checks(Feature.ROUTE)
+async def route(actor):
+    assert "TEA" == await actor.invoke("pipe", "tea")
+    assert "tea" == await actor.invoke("forward", "tea")
+    await actor.client.invoke(SYSTEM, "worker", "pipe_to", {"name": actor.kind.name, "parent": actor.kind.parent})
+    await expect_runs(actor, "piped")
+
+
+@checks(Feature.RETRY)
+async def retry(actor):
+    await actor.request("send", "fail_once", delay=0)
+    await expect_runs(actor, "attempt", 2)
+
+
+@checks(Feature.TIMER)
+async def interval_timer(actor):
+    await expect_runs(actor, "timer", 2, after_s=2 * PERIOD_S + 3)
+
+
+@checks(Feature.CRON)
+async def cron(actor):
+    await expect_runs(actor, "cron", 2, after_s=2 * PERIOD_S + 3)
+
+
+@checks(Feature.SCHEDULE)
+async def schedule(actor):
+    await actor.request("schedule", "note", "schedule", cron=f"@every {PERIOD_S}s")
+    await expect_runs(actor, "schedule", 2, after_s=2 * PERIOD_S + 3)
+
+
+@checks(Feature.MESSAGE)
+async def message(actor):
+    await actor.client.publish(SYSTEM, "news", f"for {actor.kind.name}")
+    await expect_runs(actor, f"for {actor.kind.name}")
+
+
+@checks(Feature.DURABLE_MESSAGE)
+async def durable_message(actor):
+    await actor.client.publish(SYSTEM, "news", f"stored for {actor.kind.name}", keep=True)
+    await expect_runs(actor, f"stored for {actor.kind.name}")
+
+
+@checks(Feature.MESSAGE_REPLY)
+async def message_reply(actor):
+    await actor.invoke("ask")
+    await expect_runs(actor, "message reply")
+
+
+@checks(Feature.JOB_REPLY)
+async def job_reply(actor):
+    await actor.invoke("submit")
+    await expect_runs(actor, "job reply")
+
+
+@checks(Feature.JOB)
+async def job(actor):
+    submitted = await actor.request("submit", "note", "job")
+    await submitted.result()
+    await expect_runs(actor, "job")
+
+
+@checks(Feature.ANSWERS)
+async def answers(actor):
+    async with asyncio.timeout(3), contextlib.aclosing(actor.request("answers", "count")) as results:
+        before = await anext(results)
+        assert before == await actor.invoke("count")
+        if actor.kind.state is not None:  # only a change of a state causes another result
+            await actor.invoke("add")
+            assert before + 1 == await anext(results)
+
+
+@checks(Feature.CHOSEN_NODE)
+async def chosen_node(actor):
+    for member in await actor.client.members():
+        assert member.name == await actor.invoke("note", "at a node", node=member.name)
+
+
+async def expect_ended(actor):
+    """Checks that an instance is gone with its timers, and that its next call starts a new one."""
+    before = actor.runs("timer"), actor.runs("cron")
+    await asyncio.sleep(PERIOD_S + 3)
+    assert before == (actor.runs("timer"), actor.runs("cron"))
+    assert not await actor.is_listed()
+    assert [] == [each for each in await actor.client.kept_calls() if actor.kind.name in str(each.actor)]
+    await actor.invoke("add")
+    assert 1 == await actor.invoke("count")
+    await expect_runs(actor, "cron", actor.runs("cron") + 1, after_s=PERIOD_S)
+
+
+@checks(Feature.SELF_DELETION)
+async def self_deletion(actor):
+    await actor.invoke("end")
+    await expect_ended(actor)
+
+
+@checks(Feature.TTL)
+async def ttl(actor):
+    await asyncio.sleep(PERIOD_S)
+    await actor.invoke("add")
+    await expect_runs(actor, "cron", 3, after_s=TTL_S - 10)
+    assert await actor.is_listed()
+    await asyncio.sleep(20)
+    await expect_ended(actor)
+
+
+@checks(Feature.REVISIONS)
+async def revisions(actor):
+    for _ in range(2):
+        await asyncio.sleep(3)
+        await actor.invoke("add")
+    await actor.request("spawn", revision=2)
+    assert 2 == await actor.invoke("count")
+
+
+@checks(Feature.HISTORY)
+async def history(actor):
+    await actor.invoke("add")
+    assert ["add", "add"] == [event.action async for event in actor.request("history")]
+
+
+@checks(Feature.PROJECTION)
+async def projection(actor):
+    await expect_runs(actor, "event")
+
+
+async def outcome_of(check):
+    """Returns "works", or the error."""
+    try:
+        await check
+    except Exception as error:
+        return f"{type(error).__name__}: {error}"
+    return "works"
+
+
+def outcomes(declared, nodes):
+    """Returns the outcome of each cell of one of `DECLARATIONS`, or with None, of all other features."""
+    features = [declared] if declared else [each for each in Feature if each not in DECLARATIONS]
+    options = {"actor_class": triggered(), **DECLARATIONS.get(declared, {})}
+    kinds = [kind for kind in KINDS if not DECLARATIONS.get(declared) or works(declared, kind)]
+    found = {}
+
+    async def declare(cluster, kind):
+        await asyncio.wait_for(Host(release(kinds=[kind], **options), cluster.address("n1")).run(), 3)
+
+    async def scenario(cluster):
+        client = cluster.client()
+        await cluster.advance(1)
+        for kind in kinds:
+            await Subject(client, kind).invoke("add")
+        await client.invoke(SYSTEM, "ledger", "add")
+        await cluster.advance(1)
+        cells = {(each, kind): CHECKS[each](Subject(client, kind)) for each in features for kind in kinds}
+        cells |= {(declared, kind): declare(cluster, kind) for kind in KINDS if kind not in kinds}
+        found.update(zip(cells, await asyncio.gather(*map(outcome_of, cells.values())), strict=True))
+        assert [] == await cluster.dead_letters()
+
+    simulate(scenario, release(kinds=kinds, **options), nodes)
+    return found
+
+
+@pytest.mark.parametrize("nodes", [1, pytest.param(3, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("declared", [None, *DECLARATIONS], ids=lambda each: each.name if each else "TOGETHER")
+def test_each_kind_has_a_feature_or_gets_its_documented_refusal(declared, nodes):
+    wrong = [
+        f"{feature.name} of {kind.name}: {outcome}"
+        for (feature, kind), outcome in outcomes(declared, nodes).items()
+        if not re.search("^works$" if works(feature, kind) else REFUSALS[feature].pattern, outcome)
+    ]
+    assert not wrong, "\n".join(wrong)
