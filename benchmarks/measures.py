@@ -135,6 +135,8 @@ class Line:
         if self.subject_rate is not None:
             unit = self.unit or ("bytes" if self.case.endswith("_bytes") else "/s")
             parts.append(f"{self.subject_rate:,.4g} {unit}")
+        if self.unit and self.base is None and self.subject != self.case:
+            parts.append(self.subject)
         if self.p50_ms is not None and self.p99_ms is not None:
             parts.append(f"p50 {self.p50_ms:.3g} ms, p99 {self.p99_ms:.3g} ms")
         if self.fixed_rate_p99_ms is not None and self.base_fixed_rate_p99_ms is not None:

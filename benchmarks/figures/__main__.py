@@ -30,7 +30,7 @@ RESULTS: Final = Path("benchmarks/figures/results.jsonl")
 WORK: Final = ROOT / "build" / "figures"
 LOG: Final = WORK / "log"
 
-STEP_TIMEOUT_S: Final = 720.0
+STEP_TIMEOUT_S: Final = 1_800.0
 """More than twice the time of the longest step, so that only a step that hangs is stopped."""
 
 

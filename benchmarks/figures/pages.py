@@ -104,6 +104,27 @@ HEADLINES: Final = (
     ("The same with `fast_failover`", "writer_partition_fast", PAUSE),
     ("Their pause after a process freezes", "writer_silence", PAUSE),
 )
+# The README shows these headlines, and the memory of many instances.
+_SUMMARY_CASES: Final = ("own_node_synced_call", "shared_map_calls", "increments", "dramatiq_jobs", "writer_partition")
+_SIZING_ROWS: Final = {
+    "memory": "Resident memory, MB",
+    "disk": "Disk, MB",
+    "start": "Start, CPU seconds",
+    "join": "A joining node, CPU seconds",
+    "backup": "Backup, CPU seconds",
+    "failed calls": "Calls that fail during the join",
+    "stall of a join": "Longest stall of a ready node in the join, s",
+    "stall of the web UI": "Longest stall for the web UI, s",
+}
+# The step and the case of each column.
+_SIZING_COLUMNS: Final = {
+    "100,000 orders": ("volume", "orders"),
+    "The same, replacing a node": ("volume", "replacement"),
+    "Redis": ("volume", "redis_orders"),
+    "etcd": ("volume", "etcd_orders"),
+    "A million orders": ("large_volume", "orders"),
+    "Redis, a million": ("large_volume", "redis_orders"),
+}
 # Cases and peers that do unlike work. They are in the tables, but are no headline.
 _UNLIKE: Final = {("increments", key_value.PIPELINED)}
 _HEADLINE_KEYS: Final = "50,000 keys"
@@ -140,6 +161,8 @@ def rendered(text: str, runs: Sequence[Run]) -> str:
             ("State", "Calls per second, 64 in flight", "Median latency, ms, one in flight"), _large_states(runs)
         ),
         "headlines": headlines,
+        "summary": _table(("Measurement", "crdtmesh", "Best peer", "crdtmesh is"), _summary(runs)),
+        "sizing": _table(("", *_SIZING_COLUMNS), _sizing(runs)),
     }
     return _BLOCK.sub(lambda found: f"{found[1]}\n{blocks[found[2]]}\n\n", text)
 
@@ -253,6 +276,28 @@ def _headlines(runs: Sequence[Run]) -> Iterator[Sequence[str]]:
     sizes_mb = [line["subject_rate"] / 1e6 for line in memory if line["subject"] == _HEADLINE_KEYS]
     size = f"{_span(sizes_mb)} MB" if sizes_mb else ABSENT
     yield f"A node's resident memory with {_HEADLINE_KEYS}", size, "", "", str(len(sizes_mb) or "")
+
+
+def _summary(runs: Sequence[Run]) -> Iterator[Sequence[str]]:
+    titles = {title for title, case, _ in HEADLINES if case in _SUMMARY_CASES}
+    yield from ((title, *cells) for title, *cells, _ in _headlines(runs) if title in titles)
+    title = "A node's memory with a million instances of 490 bytes"
+    ours = _readings(runs, "large_volume", "orders").get("memory")
+    theirs = _readings(runs, "large_volume", "redis_orders").get("memory")
+    if ours and theirs:
+        yield title, f"{number(ours)} MB", f"Redis: {number(theirs)} MB", _verdict([theirs / ours])
+    else:
+        yield title, ABSENT, "", ""
+
+
+def _sizing(runs: Sequence[Run]) -> Iterator[Sequence[str]]:
+    columns = [_readings(runs, step, case) for step, case in _SIZING_COLUMNS.values()]
+    for name, title in _SIZING_ROWS.items():
+        yield title, *(number(column[name]) if name in column else "" for column in columns)
+
+
+def _readings(runs: Sequence[Run], step: str, case: str) -> dict[str, float]:
+    return {line["subject"]: line["subject_rate"] for line in _lines([run for run in runs if run.step == step], case)}
 
 
 def _span(figures: Sequence[float], text_of: Callable[[float], str] = number) -> str:

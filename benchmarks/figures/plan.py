@@ -1,11 +1,11 @@
-"""The benchmarks that `make figures` runs, in order. Together they take about 55 minutes on two cores."""
+"""The benchmarks that `make figures` runs, in order. Together they take about an hour on two cores."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
 from typing import Final
 
-from benchmarks import actor_calls, key_value, peers, shared_state
+from benchmarks import actor_calls, key_value, peers, shared_state, volume
 
 COMPILED: Final = "compiled"
 PLAIN: Final = "plain"
@@ -26,7 +26,7 @@ class Step:
         cores: the kinds of cores that are measured.
         pairs: counted rounds.
         seconds: the length of a sample.
-        keys: the number of keys, for the benchmark `scale`.
+        keys: the number of keys, for the benchmarks `scale` and `volume`.
         is_offline: whether the step runs without a network (`benchmarks.offline`).
         runs: how many separate runs it has with compiled cores.
     """
@@ -96,4 +96,6 @@ STEPS: Final = (
     _key_value("majority_increments"),
     Step("convergence", "convergence", ("three",), seconds=0.6),
     Step("scale", "scale", ("restart", "join"), pairs=1, seconds=0.6),
+    Step("volume", "volume", volume.CASES, (*peers.REDIS, *peers.ETCD), keys=100_000),
+    Step("large_volume", "volume", ("orders", "redis_orders"), peers.REDIS, keys=1_000_000),
 )

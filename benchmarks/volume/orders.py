@@ -38,7 +38,7 @@ def name_of(number: int) -> str:
 def order_of(number: int) -> dict[str, Any]:
     """Returns an order of about 490 bytes of JSON."""
     lines = [
-        {"article": name_of(number + line), "name": "Wholemeal flour, 1 kg bag", "count": line + 1, "cents": 249}
+        {"article": name_of(number + line), "name": "Wholemeal flour, 1 kg pack", "count": line + 1, "cents": 249}
         for line in range(5)
     ]
     return {

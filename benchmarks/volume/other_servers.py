@@ -4,6 +4,7 @@ import base64
 import contextlib
 import http.client
 import json
+import signal
 import subprocess
 import time
 from collections.abc import Iterator
@@ -119,7 +120,8 @@ def _serving(system: Redis | Etcd, server: int, count: int) -> Iterator[int]:
                 time.sleep(0.2)
             yield process.pid
         finally:
-            process.terminate()
+            # A replica of Redis ignores SIGTERM while it writes its first file.
+            process.send_signal(signal.SIGKILL if server else signal.SIGTERM)
 
 
 def _has(system: Redis | Etcd, server: int, count: int) -> bool:

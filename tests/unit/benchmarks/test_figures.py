@@ -89,6 +89,15 @@ def test_headlines_end_with_the_memory():
     assert "| A node's resident memory with 50,000 keys | 180 MB |" in block("headlines", [memory])
 
 
+def test_sizing_table_and_summary_show_a_million_orders_beside_redis():
+    memory = {"subject": "memory", "subject_rate": 1200}
+    run = run_of("orders", memory, memory | {"case": "redis_orders", "subject_rate": 600})
+    runs = [dataclasses.replace(run, step="large_volume")]
+
+    assert "| Resident memory, MB |  |  |  |  | 1,200 | 600 |" in block("sizing", runs)
+    assert "| 1,200 MB | Redis: 600 MB | behind by a factor of 2.0 |" in block("summary", runs)
+
+
 def test_large_state_is_shown_as_a_multiple_of_the_small_one():
     run = run_of("set", {"subject_rate": 1000}, {"concurrency": 1, "p50_ms": 3, "base_p50_ms": 2})
 
