@@ -55,7 +55,7 @@ class _FetchedTypes:
             raise _NotFetched(name)
         for pool in filter(None, (self._pools[name], Default())):
             with suppress(KeyError):
-                return cast("Descriptor", pool.FindMessageTypeByName(name))
+                return pool.FindMessageTypeByName(name)
         raise KeyError(name)
 
 
