@@ -14,6 +14,7 @@ from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 from typing import Final
 
+from crdtmesh.common.terminal_text import counted
 from simulations.runs.fault_kinds import FAULT_KINDS
 from simulations.runs.marks import MARKS
 from simulations.runs.report import Report
@@ -25,6 +26,7 @@ README_LINK: Final = "(docs/reference/evidence.md#record-of-the-simulator)"
 CONFIDENCE: Final = 0.95
 APPLICATIONS: Final = "applications"
 """The `size` of a range of generated applications (`tests/applications`). Their seeds are not the simulator's."""
+_FAULT_NAMES: Final = {"large_mesh": "a large cluster", "overload": "an overloaded host"}
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -146,15 +148,17 @@ def rate_bound(seeds: int, failures: int) -> float:
 
 
 def readme_sentence(record: Record) -> str:
-    """Returns the README's summary. It gives the first planned range, because later ranges have seen its fixes."""
+    """Returns the README's summary of all ranges: what ran, how many runs failed, and whether a failure is open."""
+    runs, applications = (sum(each.seeds for each in ranges) for ranges in _by_kind(record))
+    failed = sum(len(each.failures) for each in record)
+    unfixed = failed - sum(each.fixed for each in record)
+    found = counted(failed, "failure") if failed else "no failure"
+    if unfixed:
+        found += f", of which {unfixed:,} {'is' if unfixed == 1 else 'are'} open"
+    elif failed:
+        found += ", which is fixed" if failed == 1 else ", all of which are fixed"
     link = f"[simulated runs with injected faults]{README_LINK}"
-    runs, applications = (first_attempts(each) for each in _by_kind(record))
-    if not runs:
-        return f"The planned range of {link} for this release is not complete."
-    sentence = f"In a range of {runs[0].seeds:,} {link}, planned in advance, {_failed(runs[0])}"
-    if applications:
-        sentence += f" Of {applications[0].seeds:,} generated applications, {_failed(applications[0])}"
-    return sentence
+    return f"For this release, {runs:,} {link} and {applications:,} generated applications found {found}."
 
 
 def _by_kind(record: Record) -> tuple[Record, Record]:
@@ -162,13 +166,6 @@ def _by_kind(record: Record) -> tuple[Record, Record]:
     return [each for each in record if not each.is_of_applications], [
         each for each in record if each.is_of_applications
     ]
-
-
-def _failed(each: RecordedRange) -> str:
-    if not each.failures:
-        return "none failed."
-    fixed = " Its cause is fixed." if len(each.failures) == 1 else " Their causes are fixed."
-    return f"{len(each.failures):,} failed.{fixed if all(each.failures.values()) else ''}"
 
 
 def as_markdown(record: Record) -> str:
@@ -222,12 +219,13 @@ def _totals(record: Record) -> dict[str, str]:
         faults.update(each.faults)
         reached.update(each.reached)
     plain = sum(each.seeds for each in record if not each.is_compiled)
+    absent = [_FAULT_NAMES.get(kind, kind.replace("_", " ")) for kind in FAULT_KINDS if not faults[kind]]
     totals = {
         "virtual time": f"{sum(each.virtual_hours for each in record):,.1f} hours",
         "calls acknowledged": f"{sum(each.acknowledged for each in record):,}",
         "of these, lost although their disks survived": f"{sum(each.lost for each in record):,}",
         "faults": f"{faults.total():,}",
-        "kinds of fault that never happened": ", ".join(kind for kind in FAULT_KINDS if not faults[kind]) or "none",
+        "kinds of fault that never happened": ", ".join(absent) or "none",
     }
     if not plain:  # compiled cores bypass most markers
         return totals

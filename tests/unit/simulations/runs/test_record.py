@@ -60,8 +60,8 @@ def test_clean_range_hides_no_earlier_failure_and_gets_no_bound(root: Path) -> N
 
     before, sentence, after = (root / "README.md").read_text().splitlines()
     assert ("before", "after") == (before, after)
-    assert sentence.startswith("In a range of 4 ")
-    assert sentence.endswith(" 1 failed.")
+    assert sentence.startswith("For this release, 10 ")
+    assert sentence.endswith("found 1 failure, of which 1 is open.")
     assert "| runs of the simulator | 10 |" in as_markdown(read_record(root))
     assert [1, 0] == [each.lost for each in read_record(root)]
     [bound] = bounds(root)
@@ -74,7 +74,7 @@ def test_fixed_failure_is_still_counted(root: Path) -> None:
     assert 2 == CliRunner().invoke(recording.fixed_command, ["2", "a cause"]).exit_code
     assert 0 == CliRunner().invoke(recording.fixed_command, ["3", "a cause"]).exit_code
     assert "not fixed | none |" in as_markdown(read_record(root))
-    assert " 1 failed." in (root / "README.md").read_text()
+    assert "found 1 failure, which is fixed." in (root / "README.md").read_text()
 
 
 def test_interrupted_range_is_counted_and_gets_its_bound_only_at_its_planned_end(root: Path) -> None:
@@ -124,7 +124,7 @@ def test_generated_applications_have_their_own_seeds_total_and_bound(root: Path,
     assert 0 == record("5:10").exit_code
     running.save(20, [7])
 
-    assert "in advance, none failed. Of 20 generated applications, 1 failed." in (root / "README.md").read_text()
+    assert "and 20 generated applications found 1 failure, of which 1 is open." in (root / "README.md").read_text()
     assert "| runs of the simulator | 6 |\n| generated applications | 20 |" in as_markdown(read_record(root))
     assert 2 == len(bounds(root))
     with pytest.raises(ValueError, match="24:24 are in the record"):
