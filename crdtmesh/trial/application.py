@@ -1,4 +1,4 @@
-"""Actors of a trial cluster: a shared note, a single seat, and the tills, orders and price that the load uses."""
+"""Actors of a trial cluster: a shared note, a single seat, invoices, and the tills, orders and price of the load."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import os
 from typing import Final
 
 from crdtmesh.examples.shops import Price, ShoppingList
-from crdtmesh.sdk import Context, GCounter, LWWRegister, ORSet, Refused, System, Text, action
+from crdtmesh.sdk import Context, GCounter, LWWRegister, ORSet, Refused, Retry, System, Text, action
 from crdtmesh.trial.cluster import NAMES, PRESENT
 from crdtmesh.trial.edits import edit_between, rebased
 
@@ -14,6 +14,8 @@ SYSTEM: Final = "trial"
 ACTORS: Final = "crdtmesh.trial.application:system"
 NOTE: Final = "note"
 SEAT: Final = "seat"
+BILLING: Final = "billing"
+INVOICES: Final = "invoices"
 TILL: Final = "till-"
 """Name prefix of the per-node tills."""
 TILL_OF_ALL: Final = "till"
@@ -56,6 +58,28 @@ class Seat:
         if ctx.state.get("holder") != node:
             raise Refused("not_yours", f"the seat is not booked at {node}")
         del ctx.state["holder"]
+
+
+@system.actor(INVOICES, state=dict)
+class Invoices:
+    """Numbers invoices without gaps, which needs a majority."""
+
+    @action
+    def take_number(self, ctx: Context[dict[str, int]]) -> int:
+        """Returns the next number."""
+        ctx.state["issued"] = ctx.state.get("issued", 0) + 1
+        return ctx.state["issued"]
+
+
+@system.actor(BILLING)
+class Billing:
+    """Runs the trial's job. At a partitioned node the job gets no number, so it waits for its next attempt."""
+
+    @action(retry=Retry(attempts=100_000, backoff="3s", max_backoff="3s", repeat_calls=False))
+    async def issue(self, ctx: Context[None]) -> int:
+        """Issues an invoice, and returns its number."""
+        ctx.progress(0, "waiting for a majority")
+        return await ctx.actor(Invoices, INVOICES).take_number()
 
 
 @system.actor(TILL_OF_ALL, *(f"{TILL}{name}" for name in os.environ.get(PRESENT, "").split() or NAMES), state=GCounter)

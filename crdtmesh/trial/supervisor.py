@@ -16,7 +16,7 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.errors import MeshError, StartError
 from crdtmesh.sdk.client.client import Client
 from crdtmesh.sdk.errors import CallError
-from crdtmesh.trial.application import ACTORS, NOTE, SYSTEM
+from crdtmesh.trial.application import ACTORS, BILLING, NOTE, SYSTEM
 from crdtmesh.trial.cluster import Cluster
 from crdtmesh.trial.editors import Editors, calculating
 from crdtmesh.trial.load import Load
@@ -129,7 +129,12 @@ class Supervisor:
     # --- buttons
 
     def _buttons(self) -> dict[str, Callable[[Mapping[str, Any]], Awaitable[object]]]:
-        return {name: self._button(name) for name in ("cut", "plug", "heal", "kill", "start", "pause", "slow", "load")}
+        names = ("cut", "plug", "heal", "kill", "start", "pause", "slow", "load")
+        return {**{name: self._button(name) for name in names}, "job": self._submit_job}
+
+    async def _submit_job(self, fields: Mapping[str, Any]) -> object:
+        await self.clients[self._node(fields, "node")].submit(SYSTEM, BILLING, "issue")
+        return self.view()
 
     def _button(self, name: str) -> Callable[[Mapping[str, Any]], Awaitable[object]]:
         async def press(fields: Mapping[str, Any]) -> object:

@@ -78,6 +78,24 @@ test("the seat is booked once, and not at a node without a majority", async (t) 
   assert.deepEqual(page.faults, []);
 });
 
+test("a job at a partitioned node waits on the Work page, and runs once when the partition heals", async (t) => {
+  const page = await open(t, browser, address);
+  const invoices = (node) => page.getByRole("group", { name: `The invoices, as ${node} has them` });
+  await page.getByRole("button", { name: "Disconnect south" }).click();
+  await page.getByRole("button", { name: "Queue an invoice at south" }).click();
+  await invoices("south").getByText("1 job is waiting").waitFor();
+  await page.getByRole("link", { name: "Work", exact: true }).click();
+  await page.getByRole("button", { name: /^trial\/billing issue/ }).waitFor();
+
+  await page.getByRole("link", { name: "Mesh" }).click();
+  await invoices("north").getByText("0 issued").waitFor();
+  await page.getByRole("button", { name: "Heal everything" }).click();
+  await invoices("south").getByText("1 job is waiting").waitFor({ state: "detached" });
+  await invoices("north").getByText("1 issued").waitFor();
+  await page.getByText("one mesh").waitFor();
+  assert.deepEqual(page.faults, []);
+});
+
 test("a booking whose reply is lost is shown as unknown, and its retry is no second booking", async (t) => {
   const page = await open(t, browser, address);
   const keys = [];

@@ -6,7 +6,7 @@ import { launch, open, start } from "./browser.js";
 const ends = [];
 const run = { after: (end) => ends.unshift(end) };
 try {
-  const page = await open(run, await launch(run), await start(run, "trial", "--no-open", "--port", "0"), { viewport: { width: 1280, height: 900 }, deviceScaleFactor: 1.5 });
+  const page = await open(run, await launch(run), await start(run, "trial", "--no-open", "--port", "0"), { viewport: { width: 1280, height: 830 }, deviceScaleFactor: 1.5 });
   const box = (node) => page.getByRole("textbox", { name: `The note, as ${node} has it` });
   const holds = (node, text) =>
     page.waitForFunction(([label, wanted]) => document.querySelector(`[aria-label="${label}"]`)?.value.includes(wanted), [`The note, as ${node} has it`, text]);
@@ -28,6 +28,8 @@ try {
   await seat("west").getByText("booked at north").waitFor();
   await seat("south").getByRole("button").click();
   await seat("south").getByText("Not applied").waitFor();
+  await page.getByRole("button", { name: "Queue an invoice at south" }).click();
+  await page.getByText("1 job is waiting").waitFor();
   await page.evaluate(() => document.activeElement.blur());
   await page.mouse.move(0, 0);
   await page.screenshot({ path: process.argv[2] });

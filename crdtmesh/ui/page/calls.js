@@ -8,7 +8,7 @@ import { route, select, useDefault } from "./route.js";
 import { Rows } from "./rows.js";
 import { ask, store } from "./store.js";
 import { Box, counted, payload, short, Value } from "./value.js";
-import { Counts } from "./work.js";
+import { Counts, openJobs } from "./work.js";
 
 const enc = encodeURIComponent;
 // Ids in one request to retry: few enough for the request's timeout, and for progress to show.
@@ -141,9 +141,21 @@ function Filters({ filters, filter }) {
       <button onClick=${() => filter({ ...filters, actor: "", action: "" })}>Show all actions</button></p>`}`;
 }
 
+/** A trial asks every node, and the sides of a partition know different work. */
+function TrialNodes({ node, choose }) {
+  return html`<section class="card about" aria-label="Node">
+    <p>To see a job wait, disconnect a node in the Mesh view and queue an invoice there.</p>
+    <label>Work known to<select value=${node} onChange=${(event) => choose(event.target.value)}>
+      ${nodeNames().map((name) => html`<option value=${name}>${name}</option>`)}</select></label></section>`;
+}
+
 export function Calls() {
-  const node = speaker() ?? nodeNames()[0];
-  return node ? html`<${Work} node=${node} />` : html`<p class="wait">Loading…</p>`;
+  const [chosen, choose] = useState(route().parameters.node);
+  const names = nodeNames();
+  const hasJobs = (name) => store.nodes[name]?.is_reached && openJobs(store.nodes[name].status) > 0;
+  const node = names.includes(chosen) ? chosen : names.find(hasJobs) ?? speaker() ?? names[0];
+  if (!node) return html`<p class="wait">Loading…</p>`;
+  return html`${store.isTrial && html`<${TrialNodes} node=${node} choose=${choose} />`}<${Work} node=${node} />`;
 }
 
 function Work({ node }) {

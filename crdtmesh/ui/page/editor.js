@@ -142,6 +142,6 @@ function Paper({ node }) {
 
 export function Editor() {
   if (!store.trial) return html`<p class="wait">Loading…</p>`;
-  return html`<section class="card about" aria-label="The document"><p><b>One document, open at every node.</b> Cut a node off, type on both sides, and plug it in. A program answers lines like <code>=12*7</code>.</p><${Heal} /></section>
+  return html`<section class="card about" aria-label="The document"><p><b>One document, open at every node.</b> Disconnect a node, type on both sides, and reconnect it. A program answers lines like <code>=12*7</code>.</p><${Heal} /></section>
     <div class="papers">${Object.keys(store.trial.nodes).map((name) => html`<${Card} key=${name} name=${name}><${Paper} node=${name} /></${Card}>`)}</div>`;
 }

@@ -177,11 +177,7 @@ export const unseenLag = (name) => (meshNames().length > FEW ? Math.max(...nodeN
 function Cable({ cable, place, isLively }) {
   const { one, other, state } = cable;
   const [from, to] = [place.get(one), place.get(other)];
-  const gap = 0.09;
-  const end = (a, b, part) => `${a.x + (b.x - a.x) * part} ${a.y + (b.y - a.y) * part}`;
-  const path = state === "cut"
-    ? `M${from.x} ${from.y}L${end(from, to, 0.5 - gap)}M${end(from, to, 0.5 + gap)}L${to.x} ${to.y}`
-    : `M${from.x} ${from.y}L${to.x} ${to.y}`;
+  const path = `M${from.x} ${from.y}L${to.x} ${to.y}`;
   return html`<g class="cable ${state}"><path d=${path} />
     ${state === "up" && isLively && html`<path class="flow" d=${path} />`}
     <title>${one} – ${other}: ${state}</title></g>`;
@@ -191,12 +187,16 @@ function CableButton({ cable, place }) {
   const { one, other, state } = cable;
   const [from, to] = [place.get(one), place.get(other)];
   const isCut = state === "cut";
-  const spot = { left: `${((from.x + to.x) / 2 / WIDTH) * 100}%`, top: `${((from.y + to.y) / 2 / HEIGHT) * 100}%` };
-  const what = `${isCut ? "Reconnect" : "Disconnect"} the link between ${one} and ${other}`;
+  // Diagonals cross near the centre, so their buttons move clockwise along them.
+  const isDiagonal = place.size > 3 && Math.hypot(to.x - from.x, to.y - from.y) > 1.8 * RADIUS;
+  const isClockwise = (from.x - WIDTH / 2) * (to.y - HEIGHT / 2) > (from.y - HEIGHT / 2) * (to.x - WIDTH / 2);
+  const share = isDiagonal ? (isClockwise ? 0.7 : 0.3) : 0.5;
+  const percent = (axis, size) => `${((from[axis] + (to[axis] - from[axis]) * share) / size) * 100}%`;
+  const spot = { left: percent("x", WIDTH), top: percent("y", HEIGHT) };
+  const verb = isCut ? "Reconnect" : "Disconnect";
+  const what = `${verb} the link between ${one} and ${other}`;
   return html`<button class="cable-button ${state}" style=${spot} title=${what} aria-label=${what}
-    onClick=${() => press(isCut ? "plug" : "cut", { node: one, peer: other })}>
-    <svg viewBox="0 0 16 16" aria-hidden="true"><path d=${isCut ? "M8 3v10M3 8h10" : "M4 4l8 8M12 4l-8 8"} /></svg>
-  </button>`;
+    onClick=${() => press(isCut ? "plug" : "cut", { node: one, peer: other })}>${verb}</button>`;
 }
 
 /** How far the ends of a cable are apart, beside its middle. */
@@ -208,8 +208,8 @@ function Behind({ cable, place }) {
   const isLeast = !cable.isUp && ![cable.one, cable.other].every(isAsked); // nobody knows what the other one has got meanwhile
   const isLevel = Math.abs(from.y - to.y) < 60;
   const outwards = isLevel ? 0 : Math.sign(x - WIDTH / 2);
-  return html`<text class="behind" x=${x + outwards * 24} y=${outwards ? y + 5 : y + 38} text-anchor=${["end", "middle", "start"][outwards + 1]}>
-    ${isLeast ? "at least " : ""}${events.toLocaleString("en")} change${events === 1 ? " " : "s "}<tspan x=${x + outwards * 24} dy="1.2em">to catch up</tspan></text>`;
+  return html`<text class="behind" x=${x + outwards * 12} y=${outwards ? y - 38 : y + 38} text-anchor=${["end", "middle", "start"][outwards + 1]}>
+    ${isLeast ? "at least " : ""}${events.toLocaleString("en")} change${events === 1 ? " " : "s "}<tspan x=${x + outwards * 12} dy="1.2em">to catch up</tspan></text>`;
 }
 
 function Spot({ name, at, isNamed, condition }) {

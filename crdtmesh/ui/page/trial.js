@@ -2,6 +2,7 @@
 
 import { html } from "./vendor/preact.js";
 import { conditionOf, Graph, hueOf, unseenLag } from "./graph.js";
+import { Invoice } from "./invoice.js";
 import { Note } from "./note.js";
 import { Seat } from "./seat.js";
 import { press, store } from "./store.js";
@@ -70,8 +71,9 @@ function Load() {
 export function Trial() {
   if (!store.trial) return html`<p class="wait">Loading…</p>`;
   const names = Object.keys(store.trial.nodes);
-  return html`<section class="card about" aria-label="What to do"><p><b>${names.length} nodes, one note, one seat.</b> Disconnect a node. Both sides can type, but only a majority can book the seat.</p></section><div class="trial">
+  return html`<section class="card about" aria-label="What to do"><p><b>${names.length} nodes, one note, one seat.</b> Disconnect a node. Both sides can type, but only a majority can book the seat. A queued invoice waits for one.</p></section><div class="trial">
     <div class="stage"><section class="card" aria-label="The mesh"><${Graph} /></section><${Load} /></div>
-    <div class=${names.length > 4 ? "cards many" : "cards"}>${names.map((name) => html`<${Card} key=${name} name=${name}><${NoteOf} name=${name} /><${SeatOf} name=${name} /></${Card}>`)}</div>
+    <div class=${names.length > 4 ? "cards many" : "cards"}>${names.map((name) => html`<${Card} key=${name} name=${name}><${NoteOf} name=${name} /><${SeatOf} name=${name} />
+      <${Invoice} node=${name} isUp=${isUpAt(conditionOf(name))} /></${Card}>`)}</div>
   </div>`;
 }

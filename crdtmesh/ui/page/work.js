@@ -14,6 +14,10 @@ export function age(seconds) {
   return seconds < 5400 ? `${Math.round(seconds / 60)}\u00a0min` : `${Math.round(seconds / 3600)}\u00a0h`;
 }
 
+/** The number of unfinished jobs in a node's status. */
+export const openJobs = (status) =>
+  (status?.work ?? []).filter((row) => row.kind === "job").reduce((sum, row) => sum + row.waiting + row.delayed + row.running, 0);
+
 const nameOf = (row) => (row.actor ? `${row.system}/${row.actor}` : "all others");
 
 function Totals({ work, filter }) {
