@@ -1,5 +1,6 @@
 """One actor class with every trigger, declared as each kind of actor."""
 
+import asyncio
 from collections import Counter
 
 from crdtmesh.sdk import Retry, System, action, follows, listens, timer
@@ -24,7 +25,8 @@ class Called:
         RUNS[ctx.actor.removesuffix("-renamed"), trigger if self.is_ready else "before init"] += 1
 
     @action
-    def init(self, ctx):
+    async def init(self, ctx):
+        await asyncio.sleep(0.01)
         self.is_ready = True
 
     @action

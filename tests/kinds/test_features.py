@@ -30,6 +30,7 @@ def checks(feature):
 
 async def expect_runs(actor, trigger, count=1, after_s=3):
     await asyncio.sleep(after_s)
+    assert 0 == actor.runs("before init")
     assert count == actor.runs(trigger)
 
 
@@ -227,3 +228,23 @@ def test_each_kind_has_a_feature_or_gets_its_documented_refusal(declared, nodes)
         if not re.search("^works$" if works(feature, kind) else REFUSALS[feature].pattern, outcome)
     ]
     assert not wrong, "\n".join(wrong)
+
+
+@pytest.mark.slow
+def test_init_runs_first_whichever_feature_activates_an_actor():
+    async def scenario(cluster):
+        client = cluster.client()
+        actors = [Subject(client, kind) for kind in KINDS]
+        await asyncio.gather(*(actor.invoke("add") for actor in actors))
+        for feature in (
+            Feature.CALL,
+            Feature.ONE_WAY_CALL,
+            Feature.DELAYED_CALL,
+            Feature.MESSAGE,
+            Feature.DURABLE_MESSAGE,
+            Feature.JOB,
+        ):
+            await cluster.advance(30)  # all actors are passivated
+            await asyncio.gather(*(CHECKS[feature](actor) for actor in actors if works(feature, actor.kind)))
+
+    simulate(scenario, release(triggered()), nodes=1)

@@ -9,12 +9,12 @@ import pytest
 
 from crdtmesh.replication.replica import Replica
 from crdtmesh.sdk import CallError, Client
-from crdtmesh.testing.cluster.platform import Storage
 from crdtmesh.wire.gen.crdtmesh import v1
 from tests.kinds import writes
 from tests.kinds.actors import simulate
 from tests.kinds.writes import PERIOD_S, RUNS, SHOP, WRITES
 
+SERVICES = {"application": ("State.", "Actors.", "ActorHost."), "operator": ("Cluster.",)}
 WITHOUT_DURABLE_EFFECT = {
     *("State.Get", "State.List", "State.Watch", "State.FlushWatch"),
     *("Actors.Subscribe", "Actors.Probe", "Actors.List", "Actors.History", "Actors.Calls", "Actors.KeptCalls"),
@@ -77,15 +77,18 @@ def test_each_grpc_method_is_sent_or_has_no_durable_effect():
     sent = {method for methods in WRITES.values() for method in methods}
     methods = [f"{service.name}.{method.name}" for service in services for method in service.methods]
     assert sorted(methods) == sorted([*sent, *WITHOUT_DURABLE_EFFECT, *NOT_SENT])
+    assert all(any(map(method.startswith, SERVICES.values())) for method in sent)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("ending", ["restart", "leave", "stop without a volume"])
-def test_acknowledged_write_survives_the_shutdown_of_its_node(ending, monkeypatch):
+@pytest.mark.parametrize("services", SERVICES.values(), ids=SERVICES)
+def test_acknowledged_write_survives_the_shutdown_of_its_node(services, ending, monkeypatch):
     async def shut_down(cluster, client):
         call = asyncio.create_task(client.invoke(SHOP, "worker", "sleep", CALL_ENDS_S - BEFORE_S, timeout=5))
         await asyncio.sleep(-BEFORE_S)
-        monkeypatch.setattr(Storage, "goes_with_node", ending == "stop without a volume")
+        storage = cluster._simulation.machines["n3"].node._storage
+        monkeypatch.setattr(type(storage), "goes_with_node", ending == "stop without a volume")
         if ending == "leave":
             await client.leave(timeout=30)
         else:
@@ -95,7 +98,8 @@ def test_acknowledged_write_survives_the_shutdown_of_its_node(ending, monkeypatc
     async def scenario(cluster):
         mesh = Mesh(cluster.client("n1"), cluster._simulation.machines["n1"].node.engine.replica)
         client = cluster.client("n3", timeout=3)
-        attempts = [Attempt(write, number, mesh) for write in WRITES for number in range(len(MOMENTS_S))]
+        chosen = [write for write, methods in WRITES.items() if methods[0].startswith(services)]
+        attempts = [Attempt(write, number, mesh) for write in chosen for number in range(len(MOMENTS_S))]
         await cluster.advance(1)
         await mesh.client.invoke(SHOP, "ledger", "book")
         await asyncio.gather(*(each.prepare() for each in attempts))

@@ -294,6 +294,8 @@ class Turns:
         is_task = turn.origin is Origin.TASK
         if overlapping_calls.overlaps(activation, turn):
             return self._overlap(activation, turn, now_ns)
+        if activation.slots is not None and overlapping_calls.awaits_init(activation):
+            return False  # its host would not queue an ordered message behind an action that may overlap
         is_full = is_task and 0 < activation.definition.prefetch <= len(activation.in_flight)
         if is_full or not self._has_capacity(activation, now_ns):
             return False

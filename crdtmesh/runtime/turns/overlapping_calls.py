@@ -91,9 +91,14 @@ def needs_slot(kernel: Kernel, activation: Activation, turn: Turn) -> bool:
     return turn.extra is None or not (STREAM_METADATA in turn.metadata or is_reentrant(kernel, activation, turn))
 
 
+def awaits_init(activation: Activation) -> bool:
+    """Whether the init action is in flight."""
+    return bool(activation.in_flight) and activation.in_flight[0].kind is TurnKind.OWN
+
+
 def must_wait(activation: Activation, turn: Turn, *, is_counted: bool) -> bool:
     """Whether an overlapping turn must stay in the mailbox. If it lacks a slot, the activation is queued for one."""
-    if activation.in_flight and activation.in_flight[0].kind is TurnKind.OWN:  # the init action
+    if awaits_init(activation):
         return True
     prefetch = activation.definition.prefetch
     if prefetch and turn.origin is Origin.TASK:
