@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     from crdtmesh.testing.checks import check_laws as check_laws
     from crdtmesh.testing.cluster.cluster import SimulatedCluster as SimulatedCluster
     from crdtmesh.testing.cluster.decorator import simulated as simulated
+    from crdtmesh.testing.cluster.errors import SimulationWarning as SimulationWarning
     from crdtmesh.testing.counterexample import Counterexample as Counterexample
     from crdtmesh.testing.histories import Event as Event
     from crdtmesh.testing.histories import History as History
@@ -58,6 +59,7 @@ _MODULES: Final = {
     "Recorder": "histories",
     "Replicas": "partitions.replicas",
     "SimulatedCluster": "cluster.cluster",
+    "SimulationWarning": "cluster.errors",
     "Step": "worlds",
     "SystemKit": "system.kit",
     "World": "worlds",

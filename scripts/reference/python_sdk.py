@@ -93,7 +93,7 @@ def python_sdk() -> str:
         ),
         "Testing on a simulated cluster": (
             *described("@crdtmesh.testing.", [_function(testing.simulated)]),
-            *_classes(testing.SimulatedCluster, module="crdtmesh.testing."),
+            *_classes(testing.SimulatedCluster, testing.SimulationWarning, module="crdtmesh.testing."),
         ),
         "Results and options": _classes(*(each for each in classes if each not in placed)),
         "Errors": (_errors(errors), _VALUE_ERRORS.lstrip(), *_classes(sdk.CallError, sdk.Refused, sdk.RetryAfter)),

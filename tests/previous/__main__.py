@@ -70,8 +70,8 @@ def outcomes(folder: Path, arguments: list[str]) -> dict[Test, str]:
     report, log = folder / "report.xml", folder / "pytest.log"
     options = ["-q", "--tb=short", "--continue-on-collection-errors", "-o", "junit_family=xunit1", "-p", "moved_names"]
     options += ["-p", "corrected_tests"]
-    # These tests turn warnings into errors. A program that gets this warning keeps running, so they must do so too.
-    options += ["-W", "default::crdtmesh.sdk.StateWarning"]
+    # These tests turn warnings into errors. A program that gets these warnings keeps running, so they must too.
+    options += ["-W", "default::crdtmesh.sdk.StateWarning", "-W", "default::crdtmesh.testing.SimulationWarning"]
     command = [sys.executable, "-m", "pytest", *options, f"--junitxml={report}", f"--basetemp={folder / 't'}"]
     environment = {**os.environ, "PYTHONPATH": str(folder)}
     environment.pop("PYTHONDONTWRITEBYTECODE", None)

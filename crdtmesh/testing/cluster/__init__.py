@@ -5,10 +5,11 @@ Nothing of the product is patched. A node gets its disk, network and clocks thro
 
 | Modules | Job |
 |---|---|
-| `decorator`, `runs` | Run the seeds of a test; repeat, shrink and report a failure. |
+| `decorator`, `runs`, `reports` | Run the seeds of a test; repeat, shrink and report a failure, or warn. |
+| `backup`, `rehearsal` | Start a rehearsal on real data. |
 | `cluster`, `faults`, `outside` | What a test calls. |
 | `deployment`, `platform`, `rpc` | Start `Node` and `Host` on simulated machines, and connect them. |
-| `story`, `narration` | Record what the application did. |
+| `story`, `narration`, `findings` | Record what the application did. |
 | `simulation`, `skipping` | One run: its machines and processes, and the loop that moves or skips time. |
 | `tasks`, `threads`, `stdlib`, `watchdog` | Keep the application's code inside the simulation. |
 | `world` | The scheduler, event loop, network and disk, which the project's own simulator shares. |

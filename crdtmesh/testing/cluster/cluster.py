@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import dataclasses
 import inspect
 import math
+from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
 from datetime import UTC, datetime, timedelta
-from typing import Final, TypeVar, cast
+from typing import Any, Final, TypeVar, cast
 
 from crdtmesh.common.durations import Duration, seconds
 from crdtmesh.sdk.actors.system import System
@@ -19,13 +21,20 @@ from crdtmesh.testing.cluster import rpc, settling
 from crdtmesh.testing.cluster.deployment import Deployment
 from crdtmesh.testing.cluster.faults import KINDS, Disruptions, SeededFaults
 from crdtmesh.testing.cluster.narration import raised, tell
-from crdtmesh.testing.cluster.outside import Outside, wrapped
+from crdtmesh.testing.cluster.outside import outside
 from crdtmesh.testing.cluster.simulation import TEST, Simulation, current
 from crdtmesh.testing.cluster.tasks import resolve
 
 T = TypeVar("T")
 
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class _RedactedCall(KeptCall):
+    """A dead letter whose argument a failed assertion does not print."""
+
+    argument: Any = dataclasses.field(repr=False)
 
 
 class SimulatedCluster:
@@ -35,7 +44,7 @@ class SimulatedCluster:
     that the cluster does not know raises `ValueError`.
 
     Attributes:
-        names: the names of the nodes.
+        names: the names of the nodes. With a backup, they are those of its voters.
     """
 
     def __init__(
@@ -47,12 +56,20 @@ class SimulatedCluster:
         self._disruptions = disruptions
         self._seeded = seeded
         self._programs: dict[str, asyncio.Task[None]] = {}
+        self._default_nodes = deque(self.names)
 
     # --- the application
 
     def client(self, *nodes: str, timeout: Duration = 10.0, in_flight_max: int = 1_024) -> Client:
-        """Returns an ordinary `Client` of these nodes, by default of all. It belongs to the calling process."""
-        return Client(*map(self.address, nodes or self.names), timeout=timeout, in_flight_max=in_flight_max)
+        """Returns an ordinary `Client` of these nodes, by default of all. It belongs to the calling process.
+
+        A client stays at its first node until that fails. With `thorough`, each default client begins at the next node.
+        """
+        if not nodes:
+            nodes = tuple(self._default_nodes)
+            if self._seeded.is_thorough:
+                self._default_nodes.rotate(-1)
+        return Client(*map(self.address, nodes), timeout=timeout, in_flight_max=in_flight_max)
 
     def address(self, node: str) -> str:
         """Returns the address of a node, for a `Client` that the application creates itself."""
@@ -92,20 +109,18 @@ class SimulatedCluster:
         return done
 
     def outside(self, fake: T, name: str = "") -> T:
-        """Wraps the fake of an outside service, an object or a function. Give the result to your handlers.
+        """Wraps the fake of an outside service: an object, a function or a mock. Give the result to your handlers.
 
         Its calls take up to 40 ms, appear in the story under `name`, and attract faults. An `async` call still arrives
         if its caller is cancelled or crashes meanwhile. A process that has crashed can make no further calls.
         """
-        if inspect.isroutine(fake):
-            return cast("T", wrapped(fake, name or fake.__name__))
-        return cast("T", Outside(fake, name or type(fake).__name__))
+        return cast("T", outside(fake, name))
 
     # --- time
 
     @property
     def now(self) -> datetime:
-        """The true time, in UTC. It starts in the first seconds of 2030."""
+        """The true time, in UTC. A test begins a few seconds after the `now` of `simulated`."""
         return _EPOCH + timedelta(milliseconds=self._simulation.true_ms())
 
     async def advance(self, duration: Duration) -> None:
@@ -121,9 +136,15 @@ class SimulatedCluster:
         await settling.settle(self._simulation, self._deployment, self.client)
 
     async def dead_letters(self) -> list[KeptCall]:
-        """Settles, and returns the calls, jobs and messages that failed for the last time in the past week."""
+        """Settles, and returns the calls, jobs and messages that failed for the last time in the past week.
+
+        With a backup, it omits the work of systems that the test does not host.
+        """
         calls = await settling.settle(self._simulation, self._deployment, self.client)
-        return [call for call in calls if call.phase == "given up"]
+        dead = [call for call in calls if call.phase == "given up"]
+        if self._simulation.story.shows_values:
+            return dead
+        return [_RedactedCall(**dataclasses.asdict(call)) for call in dead]
 
     # --- faults
 
@@ -134,9 +155,14 @@ class SimulatedCluster:
         "skew"; by default, all. A fault lasts up to 25 s, or half a second if the majority needs its node. A majority
         of the clocks stays right, and a handler's third and later attempts are spared. Programs are paused and
         disconnected, but not crashed.
+
+        The kind "offline" is a default only with `thorough`. It partitions a node for 15 minutes to 12 hours, while its
+        clients go on working. It ends sooner with the block, 25 s after any call has failed other than by a refusal, or
+        after five minutes that could not be skipped. With this kind or `thorough`, the end of the block also waits
+        until the replicas have converged.
         """
         self._seeded.is_wanted = True
-        return self._faults([_known("kind of fault", kind, KINDS) for kind in dict.fromkeys(kinds or KINDS)])
+        return self._faults([_known("kind of fault", kind, KINDS) for kind in dict.fromkeys(kinds)])
 
     @contextlib.asynccontextmanager
     async def _faults(self, kinds: Sequence[str]) -> AsyncIterator[None]:
@@ -146,6 +172,8 @@ class SimulatedCluster:
         finally:
             self._seeded.end()
         await self.recover()
+        if self._seeded.is_thorough or "offline" in kinds:
+            await settling.converge(self._simulation)
 
     def crash(self, name: str) -> None:
         """Kills a node, a host or a program, as SIGKILL does. A node loses its unsynced writes, and its host."""
@@ -170,7 +198,7 @@ class SimulatedCluster:
         """
         _known("node or host", name, self._deployment.names)
         if systems:
-            self._deployment.release(name.partition(".")[0], checked_systems(systems))
+            self._deployment.release(self._deployment.node_of(name), checked_systems(systems))
         self._deployment.stop(name)
         self._deployment.start(name)
 
@@ -204,10 +232,13 @@ class SimulatedCluster:
     async def recover(self) -> None:
         """Ends all partitions, pauses and skews, starts the nodes and hosts that are down, and waits until they serve.
 
+        With a backup, no host runs before the first call, so that the test can install its fakes.
+
         Raises:
             NotSettled: a node or a host was not up after two simulated minutes.
         """
         self._disruptions.repair()
+        self._deployment.holds_hosts = False
         await settling.start_all(self._simulation, self._deployment)
 
     def _process_name(self, name: str) -> str:

@@ -1,64 +1,118 @@
-"""The decorator that makes a pytest test of a simulated scenario, and the report of a failure."""
+"""The decorator that makes a pytest test of a simulated scenario."""
 
+import dataclasses
 import functools
 import inspect
 import os
 import sys
-import textwrap
 import types
 import warnings
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
-from typing import Any, Final
+from datetime import datetime
+from pathlib import Path
+from typing import Any, Final, TypeAlias
 
+from crdtmesh.errors import ConfigError, MeshError
+from crdtmesh.persistence.errors import CorruptRecord, StoreKeyMissing
 from crdtmesh.sdk.actors.system import System
+from crdtmesh.testing.cluster.backup import Backup, require_no_network
 from crdtmesh.testing.cluster.cluster import checked_systems
-from crdtmesh.testing.cluster.deployment import config_of
-from crdtmesh.testing.cluster.errors import Endless, NotSimulated
+from crdtmesh.testing.cluster.deployment import COUNT_MAX, config_of
+from crdtmesh.testing.cluster.errors import SimulationWarning
 from crdtmesh.testing.cluster.outside import Outside
-from crdtmesh.testing.cluster.runs import Run, play, shrink, simulating
-from crdtmesh.testing.cluster.story import without_addresses
-from crdtmesh.testing.counterexample import Counterexample
+from crdtmesh.testing.cluster.reports import report, warnings_of
+from crdtmesh.testing.cluster.runs import Run, play, simulating
+from crdtmesh.testing.cluster.simulation import START_MS
+from crdtmesh.testing.cluster.story import Story, without_addresses
 
 SEEDS: Final = 50
 """The default number of seeds. Some realistic mistakes fail only one seed in ten."""
 
-_COUNT_MAX: Final = 15
+_COUNT: Final = 3
+
+_REMEDIES: Final[Mapping[type, str]] = {
+    StoreKeyMissing: "pass a file with that key as storage_key_file=",
+    CorruptRecord: "pass another backup",
+}
+"""They replace the stores' own remedies, which name the flags of a node."""
+
+_File: TypeAlias = str | os.PathLike[str]
 
 
 def simulated(
-    *systems: System, count: int = 3, seeds: int | Iterable[int] = SEEDS, **settings: Any
+    *systems: System,
+    count: int | None = None,
+    seeds: int | Iterable[int] | None = None,
+    thorough: bool = False,
+    now: datetime | None = None,
+    backup: str | os.PathLike[str] | None = None,
+    storage_key_file: str | os.PathLike[str] | None = None,
+    allow_network: bool = False,
+    show_values: bool = False,
+    **settings: Any,
 ) -> Callable[[Callable[..., Awaitable[object]]], Callable[..., None]]:
     """Makes a test that runs an application on a cluster of production nodes in virtual time, once for each seed.
 
-        @simulated(system)
+        @simulated(system, thorough=True)
         async def test_order_is_paid(cluster):
             async with cluster.faults():
                 await place_orders(cluster.client())
             assert await cluster.dead_letters() == []
 
     The first parameter gets a `SimulatedCluster`, and the others are fixtures, which all seeds share. The result is a
-    synchronous test, and needs no plugin. It warns if no handler ran, or if `cluster.faults` hit nothing.
+    synchronous test, and needs no plugin.
+
+    A test that passes gives a `SimulationWarning` if no handler ran, `cluster.faults` hit nothing, a connection from
+    before the test sent data, or a handler's exception reached no caller. That leaves out refusals, `CallError`,
+    cancellations, the exceptions of `cluster.outside`, and work that is retried or becomes a dead letter.
 
     Args:
         systems: what the host beside each node runs.
-        count: the number of nodes.
+        count: the number of nodes; 3 by default.
         seeds: how many seeds to run, from 0, or the seeds themselves, such as `[17]` or `range(50, 500)`. A seed
-            repeats only with the same application and the same release of crdtmesh.
+            repeats only with the same application and the same release of crdtmesh. The default is 50, or 1 with a
+            backup.
+        thorough: adds "offline" to the default faults, and spreads default clients over the nodes. Of four seeds, one
+            begins its faults with a node offline, and one with a wrong clock if there are at least three nodes. With
+            the default faults, it warns if CRDT actors changed, but never on two sides of a partition.
+        now: when the machines start, with a time zone. The default is the start of 2030, or a backup's last write. A
+            later time runs the backup's overdue work at once, and an earlier one is refused.
+        backup: a file of `crdtmesh backup`, which is only read. Each of its voters, at most 15, starts on a copy, and
+            the first gets the stock of all bounded counters. The hosts start at the first `cluster.recover`. Work for
+            other systems gives a warning. A backup has no settings, so pass those that matter.
+        storage_key_file: the keys of an encrypted backup, which is decrypted only in memory.
+        allow_network: starts on a backup although the machine has a network interface other than loopback.
+        show_values: with a backup, the story shows arguments and results, and not only their types.
         settings: node settings that do not concern addresses, files or security, such as `voters_max` or `ttl`.
 
     Raises:
         Counterexample: from the test, if a seed fails. It has the story of that seed with as few faults as possible.
         ConfigError: a setting is unknown or not simulated.
+        StorageError: from the test, if the backup is missing or damaged, or needs another key.
+        RuntimeError: from the test, if it has a backup and the machine has a network.
     """
     checked_systems(systems)
     if "seed" in settings:
         raise TypeError(f"to run one seed, pass seeds=[{settings['seed']!r}]")
     config_of(settings)
-    if not (isinstance(count, int) and 1 <= count <= _COUNT_MAX):
-        raise ValueError(f"count: expected 1 to {_COUNT_MAX} nodes, got {count!r:.64}")
-    numbers = list(range(seeds) if isinstance(seeds, int) else seeds if isinstance(seeds, Iterable) else ())
-    if not numbers or not all(isinstance(seed, int) for seed in numbers):
-        raise ValueError(f"seeds: expected a positive number, or integers such as [17], got {seeds!r:.64}")
+    if backup is None and storage_key_file is not None:
+        raise ConfigError("simulated: the setting storage_key_file is not simulated; it only decrypts a backup=")
+    if backup is not None and count is not None:
+        raise ValueError("count: the nodes are the backup's voters; leave it out")
+    if not (count is None or (isinstance(count, int) and 1 <= count <= COUNT_MAX)):
+        raise ValueError(f"count: expected 1 to {COUNT_MAX} nodes, got {count!r:.64}")
+    default_seeds = SEEDS if backup is None else 1
+    numbers = _seed_numbers(default_seeds if seeds is None else seeds)
+    now_ms = _now_ms(now)
+
+    def run_options() -> dict[str, Any]:
+        """Returns how the cluster starts. It reads the backup, which a test that is only collected must not do."""
+        __tracebackhide__ = True
+        if backup is None:
+            return {"count": count or _COUNT, "start_ms": START_MS if now_ms is None else now_ms}
+        loaded = _load(backup, storage_key_file, allow_network=allow_network)
+        start_ms = loaded.start_ms(now_ms)
+        return {"count": len(loaded.voters), "start_ms": start_ms, "backup": loaded, "shows_values": show_values}
 
     def decorate(test: Callable[..., Awaitable[object]]) -> Callable[..., None]:
         signature = inspect.signature(test)
@@ -72,12 +126,15 @@ def simulated(
         def run_seeds(*arguments: Any, **named: Any) -> None:
             __tracebackhide__ = True
             fixtures = outer.bind(*arguments, **named).arguments
+            options = run_options()
 
             def replay(seed: int, faults: Collection[int] | None = None) -> Run:
                 scenario = lambda cluster: test(**{parameter: cluster}, **fixtures)  # noqa: E731
-                return play(scenario, systems, seed, count=count, faults=faults, settings=settings)
+                return play(scenario, systems, seed, faults=faults, settings=settings, is_thorough=thorough, **options)
 
-            _search(replay, numbers, functools.partial(_shared_state, test, systems, fixtures))
+            runs = _search(replay, numbers, functools.partial(_shared_state, test, systems, fixtures))
+            for message in warnings_of(runs, expects_outages=thorough and options["count"] > 1):
+                warnings.warn(message, SimulationWarning, stacklevel=1)
 
         # The function is `scenario` and not `__wrapped__`, or plugins could take the test for a coroutine function.
         del vars(run_seeds)["__wrapped__"]
@@ -87,73 +144,43 @@ def simulated(
     return decorate
 
 
-def _search(replay: Callable[..., Run], seeds: Sequence[int], shared_state: Callable[[], dict[str, str]]) -> None:
+def _now_ms(now: datetime | None) -> int | None:
+    if now is not None and (not isinstance(now, datetime) or now.tzinfo is None or now.timestamp() < 0):
+        raise ValueError(f"now: expected a datetime with a time zone, from 1970 on, got {now!r:.64}")
+    return None if now is None else round(now.timestamp() * 1_000)
+
+
+def _seed_numbers(seeds: int | Iterable[int]) -> list[int]:
+    numbers = list(range(seeds) if isinstance(seeds, int) else seeds if isinstance(seeds, Iterable) else ())
+    if not numbers or not all(isinstance(seed, int) for seed in numbers):
+        raise ValueError(f"seeds: expected a positive number, or integers such as [17], got {seeds!r:.64}")
+    return numbers
+
+
+def _load(file: _File, key_file: _File | None, *, allow_network: bool) -> Backup:
+    __tracebackhide__ = True
+    if not allow_network:
+        require_no_network()
+    try:
+        return Backup(Path(file).expanduser(), None if key_file is None else Path(key_file).expanduser())
+    except MeshError as error:
+        if remedy := _REMEDIES.get(type(error)):
+            error.args = (f"{str(error).rsplit('; ', 1)[0]}; {remedy}",)
+        raise error.with_traceback(None) from None  # pytest would print the frames' arguments, such as keys and rows
+
+
+def _search(replay: Callable[..., Run], seeds: Sequence[int], shared_state: Callable[[], dict[str, str]]) -> list[Run]:
+    """Returns the runs of all seeds without their stories and logs, or raises the report of the first that fails."""
     __tracebackhide__ = True
     before = shared_state()
-    wants_faults = has_faults = has_run_code = False
+    passed = []
     with simulating():
         for seed in seeds:
             run = replay(seed)
             if run.error is not None:
-                raise _report(run, replay, lambda: _changed(before, shared_state()))
-            wants_faults |= run.wants_faults
-            has_faults |= bool(run.faults)
-            has_run_code |= run.has_run_code
-    if not has_run_code:
-        warnings.warn("no handler or program ran in any seed, so the test checked none of your code", stacklevel=2)
-    if wants_faults and not has_faults:
-        message = "no fault hit anything in any seed; make the calls inside `async with cluster.faults()`"
-        warnings.warn(f"{message}, await their work there, or run more seeds", stacklevel=2)
-
-
-def _report(run: Run, replay: Callable[..., Run], changed: Callable[[], list[str]]) -> AssertionError:
-    """Repeats and shrinks a failed run, and returns the exception that describes it."""
-    if isinstance(run.error, NotSimulated):
-        failure = AssertionError("\n".join([str(run.error), *run.error.__notes__]))
-        return failure.with_traceback(run.error.__traceback__)
-    if isinstance(run.error, Endless):  # another run would take as long
-        return _counterexample(run, _how_to_replay(run.seed))
-    second = replay(run.seed)
-    if second.digest != run.digest:
-        return _counterexample(run, _why_it_differs(run, second, changed()))
-    shrunk = shrink(functools.partial(replay, run.seed), run)
-    needs = ""
-    if run.wants_faults and not shrunk.faults:
-        needs = "It fails without any fault of the seed. "
-    elif shrunk is not run:
-        needs = f"It needs only {len(shrunk.faults)} of the seed's {len(run.faults)} faults. "
-    return _counterexample(shrunk, needs + _how_to_replay(run.seed))
-
-
-def _counterexample(run: Run, advice: str) -> Counterexample:
-    story = textwrap.indent(run.story.excerpt() or "(no handler ran)", "    ")
-    error = f"{type(run.error).__name__}: {run.error}".removesuffix(": ")
-    failure = Counterexample(run.story.text(), f"seed {run.seed} fails:\n\n{story}\n\n{error}\n\n{advice}", run.seed)
-    failure.__cause__ = run.error
-    return failure
-
-
-def _how_to_replay(seed: int) -> str:
-    replay = f"To run it again, pass seeds=[{seed}] to @simulated"
-    if (value := os.environ.get("PYTHONHASHSEED", "")) not in ("", "random"):
-        return f"{replay}, with PYTHONHASHSEED={value}."
-    return f"{replay}.\nPYTHONHASHSEED is not set; set it if your code depends on the order of a set of strings."
-
-
-def _why_it_differs(first: Run, second: Run, changed: Sequence[str]) -> str:
-    outcome = "passed" if second.error is None else "differed"
-    lines = [f"This failure does not repeat: a second run of seed {first.seed} {outcome}."]
-    pairs = zip([*first.story.lines, None], [*second.story.lines, None], strict=False)
-    index = next((index for index, (one, other) in enumerate(pairs) if one != other), None)
-    if index is not None:
-        for name, run in (("first: ", first), ("second:", second)):
-            lines.append(f"  {name} {''.join(run.story.formatted()[index : index + 1]).strip() or '(the end)'}")
-    if changed:
-        lines.append(f"The likely cause is state that outlives a run. These have changed: {', '.join(changed[:5])}.")
-    else:
-        lines.append("The likely cause is a global, a file, a late import, or a library with its own entropy.")
-    lines.append("All hosts and seeds share globals and fixtures, so create fakes and caches inside the test.")
-    return "\n".join(lines)
+                raise report(run, replay, lambda: _changed(before, shared_state()))
+            passed.append(dataclasses.replace(run, story=Story(), log=()))
+    return passed
 
 
 def _shared_state(test: Callable[..., Any], systems: Sequence[System], fixtures: Mapping[str, Any]) -> dict[str, str]:

@@ -25,6 +25,9 @@ SETTINGS: Final = (
 )
 """The node settings that a test may set. The others concern addresses, files, TLS, databases or other meshes."""
 
+COUNT_MAX: Final = 15
+"""The most nodes of a simulated cluster."""
+
 _FOLDER: Final = Path(os.sep, "nonexistent", "crdtmesh")
 """In place of the data and identity directories. A simulated node finds nothing there, and writes nothing."""
 
@@ -51,10 +54,12 @@ class Deployment:
 
     Attributes:
         names: the names of all nodes and hosts.
+        holds_hosts: whether no host may start yet.
     """
 
     def __init__(self, simulation: Simulation, systems: Sequence[System], settings: Mapping[str, Any]) -> None:
         self.names = (*simulation.names, *map(host_of, simulation.names))
+        self.holds_hosts = False
         self._simulation = simulation
         self._config = config_of(settings)
         self._voters = min(len(simulation.names), self._config.voters_max or len(simulation.names))
@@ -64,17 +69,25 @@ class Deployment:
         # The processes that start again as soon as they have stopped.
         self._restarts: set[str] = set()
 
+    def node_of(self, name: str) -> str:
+        """Returns the node on the machine of a node or a host."""
+        return next(node for node in self._simulation.names if name in (node, host_of(node)))
+
+    def hosted(self) -> set[str]:
+        """Returns the names of the systems that any host runs, or will run."""
+        return {system.name for systems in self._systems.values() for system in systems}
+
     def release(self, node: str, systems: Sequence[System]) -> None:
         """Sets what a node's host runs from its next start on."""
         self._systems[node] = tuple(map(narrated, systems))
 
     def start(self, name: str) -> None:
         """Starts a process that is down, or that is stopping once it has stopped. A host waits for its node."""
-        simulation, node = self._simulation, name.partition(".")[0]
+        simulation, node = self._simulation, self.node_of(name)
         if name in simulation.processes:
             if self._stop_requests[name].is_set():
                 self._restarts.add(name)
-        elif name == node or (self._systems[node] and simulation.machines[node].node is not None):
+        elif name == node or (self._wants_host(node) and simulation.machines[node].node is not None):
             simulation.tell_fault(f"{name} starts")
             process = simulation.start(name, node, is_node=name == node)
             self._stop_requests[name] = stop = asyncio.Event()
@@ -116,9 +129,12 @@ class Deployment:
             return f"{name} has not joined all other nodes"
         host, hosts = host_of(name), self._hosts.get(host_of(name), [])
         is_hosting = host in simulation.processes and not self._stop_requests[host].is_set() and hosts
-        if self._systems[name] and not (is_hosting and all(each.is_serving for each in hosts)):
+        if self._wants_host(name) and not (is_hosting and all(each.is_serving for each in hosts)):
             return f"{host} has not registered"
         return ""
+
+    def _wants_host(self, node: str) -> bool:
+        return bool(self._systems[node]) and not self.holds_hosts
 
     async def _run_node(self, process: Process, stop: asyncio.Event) -> None:
         simulation, machine = self._simulation, process.machine
@@ -147,6 +163,7 @@ class Deployment:
         systems = self._systems[process.machine.name]
         hosts = [Host(system, "unix:node", drain_timeout_s=self._config.drain_timeout_s) for system in systems]
         self._hosts[process.label] = hosts
+        self._simulation.findings.has_lifespan |= any(system.lifespan is not None for system in systems)
         for host in hosts:
             _when_set(process, stop, host.stop)
         await asyncio.gather(*(host.run() for host in hosts))

@@ -2,14 +2,19 @@
 
 import os
 import sysconfig
+import traceback
 from collections.abc import Iterable, Iterator
 from pathlib import Path
-from types import FrameType
+from types import FrameType, TracebackType
 from typing import Any, Final
 
-_OWN_FOLDER: Final = str(Path(__file__).parents[2]) + os.sep
+_OWN_FOLDERS: Final = tuple(str(Path(__file__).parents[3] / name) + os.sep for name in ("crdtmesh", "gossip"))
 _PACKAGES_FOLDER: Final = sysconfig.get_path("purelib")
 _STANDARD_FOLDER: Final = sysconfig.get_path("stdlib")
+
+
+class SimulationWarning(UserWarning):
+    """A `simulated` test has passed, but may have missed a mistake, such as an exception that reached no caller."""
 
 
 class Killed(BaseException):
@@ -26,15 +31,40 @@ class Endless(AssertionError):
 
 def location(frames: Iterable[FrameType]) -> str:
     """Names the innermost frame that is nearest to the application. Pass the innermost first."""
-    frame = min(frames, key=_distance, default=None)
+    frame = min(frames, key=lambda each: _distance(each.f_code.co_filename), default=None)
     if frame is None:
         return "an unknown place"
     return f"{frame.f_code.co_qualname} ({frame.f_code.co_filename}:{frame.f_lineno})"
 
 
-def _distance(frame: FrameType) -> int:
-    path = frame.f_code.co_filename
-    if path.startswith(_OWN_FOLDER):
+def application_traceback(frames: Iterable[tuple[FrameType, int]]) -> TracebackType | None:
+    """Returns a traceback of the application's own frames. Pass the outermost first, each with its line."""
+    kept = [(frame, line) for frame, line in frames if _is_application(frame.f_code.co_filename)]
+    nearest = min((_distance(frame.f_code.co_filename) for frame, _ in kept), default=0)
+    result = None
+    for frame, line in reversed(kept):
+        if _distance(frame.f_code.co_filename) == nearest:
+            result = TracebackType(result, frame, -1, line)
+    return result
+
+
+def traceback_text(error: BaseException) -> str:
+    """Formats an exception and its chain with the frames of the application and its libraries, and without values."""
+    described = traceback.TracebackException.from_exception(error)
+    parts = [described]
+    while parts:
+        part = parts.pop()
+        part.stack[:] = [frame for frame in part.stack if _is_application(frame.filename)]
+        parts += filter(None, [part.__cause__, part.__context__, *(part.exceptions or ())])
+    return "".join(described.format()).rstrip()
+
+
+def _is_application(path: str) -> bool:
+    return _distance(path) <= 1
+
+
+def _distance(path: str) -> int:
+    if path.startswith(_OWN_FOLDERS):
         return 2
     if path.startswith(_PACKAGES_FOLDER):  # a library, or an installed application
         return 1

@@ -14,11 +14,12 @@ from crdtmesh.runtime.durable.jobs.attempts import HOST_LOSSES_MAX
 from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.specs import ActionSpec
 from crdtmesh.sdk.actors.system import System
-from crdtmesh.sdk.errors import CallError
+from crdtmesh.sdk.errors import CallError, Refused
+from crdtmesh.sdk.host.turn_logs import RUNNING_CALL
 from crdtmesh.sdk.transport.in_process import IS_POLLING, running
 from crdtmesh.sdk.transport.refs import ActorRef
-from crdtmesh.testing.cluster.simulation import Process
-from crdtmesh.testing.cluster.story import shown, without_addresses
+from crdtmesh.testing.cluster.simulation import Process, current
+from crdtmesh.testing.cluster.story import without_addresses
 from crdtmesh.testing.cluster.threads import own
 
 _MESSAGE_CHARS_MAX: Final = 100
@@ -53,7 +54,7 @@ def _narrated_action(action: ActionSpec) -> ActionSpec:
     @functools.wraps(action.call)
     def call(user: object, context: Context[Any], *arguments: Any) -> Any:
         attempt = f" attempt {context.attempt}" if context.attempt > 1 else ""
-        listed = "..." if action.reads_requests else shown(*arguments)
+        listed = "..." if action.reads_requests else current().simulation.story.shown(*arguments)
         turn = _Turn(f"{_name_of(context.ref)}.{action.name}({listed}){attempt}", action, context.attempt)
         try:
             result = action.call(user, context, *arguments)
@@ -62,7 +63,7 @@ def _narrated_action(action: ActionSpec) -> ActionSpec:
             raise
         if inspect.iscoroutine(result):
             return turn.awaited(result)
-        turn.end("opens a stream" if action.is_stream else f"-> {shown(result)}")
+        turn.end("opens a stream" if action.is_stream else f"-> {current().simulation.story.shown(result)}")
         return result
 
     return replace(action, call=call)
@@ -92,7 +93,7 @@ class _Turn:
         except BaseException as error:
             self.end(raised(error))
             raise
-        self.end(f"-> {shown(result)}")
+        self.end(f"-> {self._simulation.story.shown(result)}")
         return result
 
     def end(self, text: str) -> None:
@@ -112,19 +113,41 @@ class _Turn:
             self._simulation.last_work_ns = self._simulation.scheduler.now_ns
 
 
+class TurnFindings:
+    """The `TurnObserver` of all simulated hosts. Unlike a wrapper, it also sees constructors and failed commits."""
+
+    def crdt_changed(self) -> None:
+        """Records the change for the running host's node."""
+        process = current()
+        process.simulation.findings.crdt_changed(process.machine.name)
+
+    def failed(self, error: BaseException, message: str) -> None:
+        """Records a failure, unless its host is dead and only runs its `finally` blocks."""
+        process, call = current(), RUNNING_CALL.get(None)
+        if call is not None and not process.is_gone:
+            process.simulation.findings.turn_failed(call, error, message)
+
+
 def narrate_calls(process: Process, stream: Any) -> None:
     """Wraps the methods of one `NodeStream`. Only failed calls get a line, because a handler tells of the others."""
 
     async def narrate(name: str, call: Callable[[], Awaitable[Any]]) -> Any:
         if IS_POLLING.get():
             return await call()
-        machine = process.simulation.machine_at(stream.address or "")
-        process.simulation.moment(process, "call", name.rpartition(".")[2], "" if machine is None else machine.name)
+        simulation = process.simulation
+        machine = simulation.machine_at(stream.address or "")
+        simulation.moment(process, "call", name.rpartition(".")[2], "" if machine is None else machine.name)
+        began = simulation.findings.call_began()
         try:
-            return await call()
+            result = await call()
         except CallError as error:
             tell(process, f"calls {name}, which {raised(error)}")
+            simulation.findings.call_ended(began, error)
+            if simulation.on_failed_call is not None and not isinstance(error, Refused):
+                simulation.on_failed_call()
             raise
+        simulation.findings.call_ended(began, None)
+        return result
 
     def call(actor: ActorRef, action: str, *arguments: Any, **options: Any) -> Any:
         return narrate(f"{_name_of(actor)}.{action}", lambda: kind.call(stream, actor, action, *arguments, **options))

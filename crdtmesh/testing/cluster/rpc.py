@@ -103,7 +103,8 @@ async def connect(process: Process, address: str, timeout_s: float) -> Channel:
     simulation = process.simulation
     machine = simulation.machine_at(address)
     if address.startswith(_LOCAL):
-        machine = process.machine if process.machine.name in simulation.names else simulation.machines["n1"]
+        own = process.machine.name
+        machine = simulation.machines[own if own in simulation.names else simulation.names[0]]
     if machine is None:
         process.refuse(f"the node at {address}", "use cluster.client(), or pass cluster.address(node) to your Client")
     simulation.keep_busy(_IN_FLIGHT_NS)

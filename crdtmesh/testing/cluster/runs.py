@@ -17,13 +17,17 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from crdtmesh.sdk.actors.system import System
+from crdtmesh.sdk.host.turn_logs import TURN_OBSERVER
 from crdtmesh.sdk.transport.in_process import running
 from crdtmesh.testing.cluster import narration, rpc, stdlib
+from crdtmesh.testing.cluster.backup import Backup
 from crdtmesh.testing.cluster.cluster import SimulatedCluster
 from crdtmesh.testing.cluster.deployment import Deployment
-from crdtmesh.testing.cluster.errors import NotSimulated
+from crdtmesh.testing.cluster.errors import Endless, NotSimulated, application_traceback, awaited_by
 from crdtmesh.testing.cluster.faults import Disruptions, SeededFaults
-from crdtmesh.testing.cluster.simulation import TEST, Process, Simulation
+from crdtmesh.testing.cluster.findings import Findings
+from crdtmesh.testing.cluster.rehearsal import Rehearsal
+from crdtmesh.testing.cluster.simulation import START_MS, TEST, Process, Simulation
 from crdtmesh.testing.cluster.skipping import run_until_done
 from crdtmesh.testing.cluster.story import Story, time_text
 from crdtmesh.testing.cluster.world.scheduler import SECOND_NS
@@ -45,6 +49,8 @@ class Run:
         error: what failed the run; None if it passed.
         faults: the numbers of the seed's faults that hit something.
         wants_faults: whether the test called `cluster.faults`.
+        has_hit: whether one of those faults came while the application was working.
+        has_default_faults: whether the test called `cluster.faults` without kinds.
         has_run_code: whether a handler or a program ran.
         log: the warnings of nodes and hosts.
         digest: a hash of the story, the error, the number of events and the disks.
@@ -54,7 +60,10 @@ class Run:
     error: BaseException | None
     faults: tuple[int, ...]
     wants_faults: bool
+    has_hit: bool
+    has_default_faults: bool
     has_run_code: bool
+    findings: Findings
     story: Story
     log: Sequence[str]
     digest: str
@@ -81,7 +90,7 @@ def simulating() -> Iterator[stdlib.WallClock]:
         yield _installed[0]
 
 
-def play(
+def play(  # noqa: PLR0913 - options by name
     test: Test,
     systems: Sequence[System],
     seed: int,
@@ -89,29 +98,47 @@ def play(
     count: int = 3,
     faults: Collection[int] | None = None,
     settings: Mapping[str, Any] | None = None,
+    is_thorough: bool = False,
+    start_ms: int = START_MS,
+    backup: Backup | None = None,
+    shows_values: bool = True,
 ) -> Run:
     """Starts a cluster, runs a test on it, and ends all its processes.
 
     Args:
         faults: the numbers of the seed's faults to inject, as in `Run.faults`; None for all.
         settings: node settings.
+        start_ms: the Unix time at which the machines start.
+        backup: what all disks hold. Its voters are the nodes, whatever the `count`.
     """
+    names = tuple(f"n{number}" for number in range(1, count + 1)) if backup is None else backup.voters
     with simulating() as wall:
         random.seed(seed)
-        simulation = Simulation(seed, count, wall, connect=rpc.connect, observe=narration.narrate_calls)
+        simulation = Simulation(
+            seed, names, wall, start_ms=start_ms, connect=rpc.connect, observe=narration.narrate_calls
+        )
+        simulation.story.shows_values = shows_values
+        simulation.context.run(TURN_OBSERVER.set, narration.TurnFindings())
+        if backup is not None:
+            settings = {"cluster": backup.cluster, **(settings or {})}
+            for name in names:
+                backup.restore(simulation.machines[name], settings["cluster"])
         deployment = Deployment(simulation, systems, settings or {})
         disruptions = Disruptions(simulation)
-        seeded = SeededFaults(simulation, deployment, disruptions, faults)
+        seeded = SeededFaults(simulation, deployment, disruptions, faults, is_thorough=is_thorough)
         cluster = SimulatedCluster(simulation, deployment, disruptions, seeded)
         process = simulation.start(TEST, TEST)
         with simulation.watchdog.watching():
             try:
-                error = _outcome(process, process.spawn(_main(simulation, cluster, test)))
+                error = _outcome(process, process.spawn(_main(simulation, deployment, cluster, test, backup)))
                 run = Run(
                     seed=seed,
                     error=error,
                     faults=tuple(sorted(seeded.injected)),
                     wants_faults=seeded.is_wanted,
+                    has_hit=seeded.has_hit,
+                    has_default_faults=seeded.has_used_defaults,
+                    findings=simulation.findings,
                     has_run_code=simulation.has_run_code,
                     story=simulation.story,
                     log=tuple(simulation.log),
@@ -121,6 +148,7 @@ def play(
                 for each in list(simulation.processes.values()):
                     simulation.end(each)
                 simulation.unwind_dead()
+                simulation.findings.outside_errors.clear()  # their frames would keep the whole run in memory
         del simulation, deployment, disruptions, seeded, cluster, process, each
         with warnings.catch_warnings():
             warnings.filterwarnings("ignore", "coroutine .* was never awaited")
@@ -143,13 +171,19 @@ def shrink(replay: Callable[[Collection[int]], Run], run: Run) -> Run:
     return run
 
 
-async def _main(simulation: Simulation, cluster: SimulatedCluster, test: Test) -> None:
+async def _main(
+    simulation: Simulation, deployment: Deployment, cluster: SimulatedCluster, test: Test, backup: Backup | None
+) -> None:
     __tracebackhide__ = True
-    await cluster.recover()
+    if backup is None:
+        await cluster.recover()
+    else:
+        await Rehearsal(simulation, deployment, cluster.client).start(backup)
     simulation.story.lines.clear()
     simulation.began_ns = simulation.calm_at_ns = simulation.scheduler.now_ns
     simulation.busy_until_ns = simulation.began_ns + _WARM_UP_NS
     await test(cluster)
+    simulation.findings.unhosted -= deployment.hosted()  # the test may have released a further system
 
 
 def _outcome(process: Process, task: asyncio.Task[None]) -> BaseException | None:
@@ -163,6 +197,9 @@ def _outcome(process: Process, task: asyncio.Task[None]) -> BaseException | None
         errors += process.forgotten_errors()
     except (KeyboardInterrupt, SystemExit):
         raise
+    except Endless as error:
+        waiting = [(frame, frame.f_lineno) for frame in reversed(awaited_by(task.get_coro()))]
+        errors.append(error.with_traceback(application_traceback(waiting)))
     except BaseException as error:
         errors.append(error)
     if errors and not _is_failure(errors[0]):
@@ -184,9 +221,12 @@ def _kind_of(error: BaseException | None) -> object:
 
 
 def _digest(simulation: Simulation, error: BaseException | None) -> str:
-    disks = [(sorted(each.disk.image.state.items()), each.disk.image.log) for each in simulation.machines.values()]
+    disks = hashlib.blake2b(digest_size=6)
+    for machine in simulation.machines.values():
+        for row in machine.disk.image.load():  # the text of a whole backup would take much memory
+            disks.update(repr(row).encode())
     events = simulation.story.lines, simulation.scheduler.events_run, type(error)
-    return "-".join(hashlib.blake2b(repr(part).encode(), digest_size=6).hexdigest() for part in (events, disks))
+    return f"{hashlib.blake2b(repr(events).encode(), digest_size=6).hexdigest()}-{disks.hexdigest()}"
 
 
 def _close_generator(generator: AsyncGenerator[Any, Any]) -> None:

@@ -2,9 +2,11 @@
 
 import asyncio
 import contextlib
-from collections.abc import Callable
-from typing import Final
+from collections.abc import Callable, Coroutine
+from typing import Any, Final
 
+from crdtmesh.node.node import Node
+from crdtmesh.replication.levels import MAJORITY
 from crdtmesh.sdk.client.client import Client
 from crdtmesh.sdk.client.kept_calls import KeptCall
 from crdtmesh.sdk.errors import CallError
@@ -15,6 +17,7 @@ from crdtmesh.testing.cluster.world.scheduler import SECOND_NS
 from crdtmesh.testing.system.kit import NotSettled
 
 _START_POLL_S: Final = 0.1
+_NODE_POLL_S: Final = 0.02
 _START_S_MAX: Final = 120
 _SETTLE_POLL_S: Final = 1
 _SETTLE_S_MAX: Final = 600
@@ -34,6 +37,32 @@ async def start_all(simulation: Simulation, deployment: Deployment) -> None:
     raise NotSettled(f"after {_START_S_MAX} simulated seconds, {', '.join(problems)}. The last warnings:{warnings}")
 
 
+async def at_node(simulation: Simulation, name: str, work: Callable[[Node], Coroutine[Any, Any, None]]) -> None:
+    """Runs a coroutine in the process of a node, unless that node is down or crashes meanwhile."""
+    if (node := simulation.machines[name].node) is not None:
+        process = simulation.processes[name]
+        task = process.spawn(work(node))
+        while not (task.done() or process.is_gone):  # noqa: ASYNC110 - the task belongs to another loop
+            await asyncio.sleep(_NODE_POLL_S)
+        if not process.is_gone:
+            task.result()
+
+
+async def converge(simulation: Simulation) -> None:
+    """Waits until every node has the writes that any node has now. All nodes must be connected."""
+    timeout_ns = _START_S_MAX * SECOND_NS
+
+    async def send(node: Node) -> None:
+        await node.engine.requests.confirm_applied(timeout_ns=timeout_ns)
+
+    async def receive(node: Node) -> None:
+        for system in list(node.engine.replica.systems()):
+            await node.engine.requests.read_range_at(system, "", MAJORITY, timeout_ns=timeout_ns)
+
+    for step in (send, receive):
+        await asyncio.gather(*(at_node(simulation, name, step) for name in simulation.names))
+
+
 async def settle(simulation: Simulation, deployment: Deployment, client_of: Callable[[str], Client]) -> list[KeptCall]:
     """Waits until no handler has run for a whole poll, and no work is due. Returns the durable work that is left."""
     scheduler, began_ns = simulation.scheduler, simulation.scheduler.now_ns
@@ -44,6 +73,8 @@ async def settle(simulation: Simulation, deployment: Deployment, client_of: Call
         pending = [name for process in simulation.processes.values() for name in process.handlers]
         if calls is None:
             pending.append("no node answers")
+        elif deployment.holds_hosts:
+            return calls
         else:
             due = [call for call in calls if _is_pending(simulation, call, began_ns)]
             pending += [f"{call.kind} {call.actor}.{call.action}" for call in due]
@@ -77,4 +108,9 @@ async def _listed(
                 lists.append(await client.kept_calls(limit=_LISTED_MAX))
 
     await asyncio.gather(*(ask(node) for node in simulation.names if deployment.is_working(node)))
-    return list({(call.id, call.phase): call for calls in lists for call in calls}.values()) if lists else None
+    found = list({(call.id, call.phase): call for calls in lists for call in calls}.values())
+    if simulation.is_rehearsal:
+        unhosted = {call.system for call in found} - deployment.hosted()
+        simulation.findings.unhosted |= unhosted
+        found = [call for call in found if call.system not in unhosted]
+    return found if lists else None

@@ -24,6 +24,7 @@ from typing import Any, Final, Literal, NamedTuple, NoReturn, TypeVar
 from crdtmesh.node.node import Node
 from crdtmesh.sdk.transport.in_process import IS_POLLING, running
 from crdtmesh.testing.cluster.errors import Killed, NotSimulated, location, stack_of
+from crdtmesh.testing.cluster.findings import Findings
 from crdtmesh.testing.cluster.process import BaseProcess
 from crdtmesh.testing.cluster.stdlib import USE_A_FAKE, WallClock
 from crdtmesh.testing.cluster.story import FAULT, Line, Story
@@ -39,7 +40,7 @@ from crdtmesh.testing.cluster.world.storage import SimulatedDisk
 from crdtmesh.testing.cluster.world.tcp import TcpFabric
 
 START_MS: Final = round(datetime(2030, 1, 1, tzinfo=UTC).timestamp() * 1_000)
-"""The time at which the machines start. It is fixed, so that a seed always has the same result."""
+"""The time at which the machines start by default. It is fixed, so that a seed always has the same result."""
 
 TEST: Final = "test"
 """The name of the test's process and of its machine, which reaches all nodes in any partition."""
@@ -84,7 +85,7 @@ class Machine:
         self.name = name
         self.address = f"127.0.1.{number}"
         self.clock = MachineClock(simulation.scheduler)
-        self.clock.jump(START_MS - WALL_BASE_MS)
+        self.clock.jump(simulation.start_ms - WALL_BASE_MS)
         self.disk = SimulatedDisk(simulation.scheduler, simulation.streams.stream("disk", name), Counter(), DiskShape())
         self.node: Node | None = None
 
@@ -101,6 +102,8 @@ class Simulation:
         processes: the live processes, by label.
         errors: what has failed the run. The first error ends it.
         on_moment: called at each moment, while the seed injects faults.
+        on_failed_call: likewise, when a call fails other than by a refusal.
+        is_rehearsal: whether the disks come from a backup.
         running_thread: the application's thread for which the event loops are waiting, if any.
         began_ns: when the cluster was up and the test began.
         busy_until_ns: until when time must not be skipped.
@@ -114,12 +117,15 @@ class Simulation:
     def __init__(
         self,
         seed: int,
-        count: int,
+        names: tuple[str, ...],
         wall: WallClock,
         *,
+        start_ms: int,
         connect: Callable[[Process, str, float], Awaitable[Any]],
         observe: Callable[[Process, Any], None],
     ) -> None:
+        self.seed = seed
+        self.start_ms = start_ms
         self.connect = connect
         self.observe = observe
         self.wall = wall
@@ -127,15 +133,18 @@ class Simulation:
         self.streams = SeedStreams(seed)
         self.network = Network(self.scheduler, self.streams.stream("network"), counts=Counter(), shape=PathShape())
         self.fabrics: dict[int, TcpFabric] = {}
-        self.names = tuple(f"n{number}" for number in range(1, count + 1))
+        self.names = names
         self.machines = {name: Machine(self, name, number) for number, name in enumerate((*self.names, TEST), 1)}
         self.processes: dict[str, Process] = {}
         self.starts = itertools.count()
         self.context = contextvars.copy_context()
         self.story = Story()
+        self.findings = Findings()
+        self.is_rehearsal = False
         self.log: list[str] = []
         self.errors: list[BaseException] = []
         self.on_moment: Callable[[Moment], None] | None = None
+        self.on_failed_call: Callable[[], None] | None = None
         self.watchdog = Watchdog(self)
         self.running_thread: threading.Thread | None = None
         self.began_ns = self.busy_until_ns = self.calm_at_ns = self.skipped_ns = self.last_work_ns = 0
@@ -145,7 +154,7 @@ class Simulation:
 
     def true_ms(self) -> int:
         """Returns the Unix time of a clock that is right."""
-        return START_MS + self.scheduler.now_ns // MILLISECOND_NS
+        return self.start_ms + self.scheduler.now_ns // MILLISECOND_NS
 
     def fabric(self, port: int) -> TcpFabric:
         """Returns the TCP connections to one port of all machines."""
@@ -342,6 +351,10 @@ class Process(BaseProcess):
         if not self.is_gone:
             self.simulation.errors.append(error)
         raise error
+
+    def warn(self, what: str, remedy: str) -> None:
+        """Records a warning about the running code."""
+        self.simulation.findings.warnings[f"{location(stack_of(sys._getframe()))} {what}; {remedy}"] = None
 
     # --- asyncio's interface
 

@@ -48,6 +48,9 @@ def run_until_done(simulation: Simulation, task: asyncio.Task[Any]) -> None:
         now_ns = scheduler.now_ns
         if now_ns >= check_ns:
             check_ns = now_ns + _RETRY_NS
+            if simulation.began_ns and not _has_running_node(simulation):
+                # The next event may be hours away, and the way there would count as simulated in full.
+                scheduler.at(check_ns, lambda: None)
             idle_ns = _idle_ns(simulation)
             if idle_ns >= _SKIP_NS_MIN:
                 _skip(simulation, int(min(idle_ns, _SKIP_NS_MAX)) - _LEAD_NS)
@@ -60,6 +63,10 @@ def run_until_done(simulation: Simulation, task: asyncio.Task[Any]) -> None:
             if now_ns - simulation.skipped_ns > BUSY_S_MAX * SECOND_NS:
                 raise _too_busy(simulation, task, f"{BUSY_S_MAX} s were simulated in full")
         scheduler.run_next()
+
+
+def _has_running_node(simulation: Simulation) -> bool:
+    return any(process.is_node and not process.is_stopped for process in simulation.processes.values())
 
 
 def _idle_ns(simulation: Simulation) -> float:
@@ -107,7 +114,8 @@ def _too_busy(simulation: Simulation, task: asyncio.Task[Any], reason: str) -> E
     return Endless(
         f"{_waiting(task)}, and {reason}. "
         f"Time is skipped only between timers that are at least {(_SKIP_NS_MIN + QUIET_NS) // SECOND_NS} s apart; "
-        f"lengthen their period in the test.{listed}"
+        "lengthen their period in the test. "
+        f"To run the work of a backup's many due times at once, pass a later `now=` to @simulated.{listed}"
     )
 
 

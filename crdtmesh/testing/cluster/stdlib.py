@@ -12,6 +12,7 @@ import os
 import queue
 import random
 import socket
+import ssl
 import sys
 import threading
 import time
@@ -151,6 +152,14 @@ def _use_socket(process: ThreadOwner, _: socket.socket, *arguments: Any) -> NoRe
     process.refuse(f"a real socket for {arguments[-1]!r:.100}", USE_A_FAKE)
 
 
+def _send(real: Callable[..., Any], process: ThreadOwner, sock: socket.socket, *arguments: Any, **named: Any) -> Any:
+    """Only warns, because a test may use its own database on purpose."""
+    with contextlib.suppress(OSError):  # the real call reports it
+        if peer := sock.getpeername():  # a socket pair, with which a program wakes itself, has no address
+            process.warn(f"sends real data to {peer!r:.100} on a connection opened before the test", USE_A_FAKE)
+    return real(sock, *arguments, **named)
+
+
 def _resolve(process: ThreadOwner, host: object, port: object = None, *_: Any, **__: Any) -> NoReturn:
     process.refuse(f"a real socket for {(host, port)!r:.100}", USE_A_FAKE)
 
@@ -175,6 +184,12 @@ _METHODS: Final[tuple[tuple[type, str, Callable[..., Any]], ...]] = (
     (threading.Thread, "join", _join),
     (threading.Condition, "wait", _wait),
     *((socket.socket, name, _use_socket) for name in ("bind", "connect", "connect_ex", "sendto")),
+    *(
+        (owner, name, partial(_send, getattr(owner, name)))
+        for owner in (socket.socket, ssl.SSLSocket)
+        for name in ("send", "sendall", "sendfile", "sendmsg", "write")
+        if hasattr(owner, name)
+    ),
 )
 
 _PAIRS: Final = (
@@ -202,7 +217,7 @@ def replaced(holders: Callable[[], list[Any]] | None = None) -> Iterator[WallClo
             real = getattr(owner, name)
             setattr(owner, name, _MethodSwitch(real, simulated))
             undo.callback(partial(delattr, owner, name) if is_inherited else partial(setattr, owner, name, real))
-        yield WallClock(undo.enter_context(time_machine.travel(None, tick=False)))
+        yield WallClock(undo.enter_context(time_machine.travel(time.time(), tick=False)))
 
 
 def _rebind(by_id: Mapping[int, object], holders: Callable[[], list[Any]]) -> None:

@@ -15,7 +15,7 @@ _LINES_BEFORE: Final = 6
 _LINES_AFTER: Final = 10
 _LAST_LINES: Final = 10
 
-_ADDRESS: Final = re.compile(r" at 0x[0-9a-fA-F]+")
+_ADDRESS: Final = re.compile(r" at 0x[0-9a-fA-F]+| id='\d+'(?=>)")  # the second form is that of mocks
 
 # It also sorts sets, whose order would otherwise depend on PYTHONHASHSEED.
 _SHORT: Final = reprlib.Repr()
@@ -36,6 +36,13 @@ class Story:
 
     def __init__(self) -> None:
         self.lines: list[Line] = []
+        self.shows_values = True
+
+    def shown(self, /, *values: object, **named: object) -> str:
+        """Formats arguments or a result. Without `shows_values`, it gives only their types."""
+        if self.shows_values:
+            return shown(*values, **named)
+        return ", ".join([*map(_type_of, values), *(f"{name}={_type_of(value)}" for name, value in named.items())])
 
     def text(self) -> str:
         """Returns all lines."""
@@ -82,6 +89,10 @@ def shown(*values: object, **named: object) -> str:
     """Formats arguments or a result briefly, and equally in each run."""
     parts = [*map(_SHORT.repr, values), *(f"{name}={_SHORT.repr(value)}" for name, value in named.items())]
     return without_addresses(", ".join(parts))
+
+
+def _type_of(value: object) -> str:
+    return "None" if value is None else f"<{type(value).__name__}>"
 
 
 def without_addresses(text: str) -> str:

@@ -55,6 +55,9 @@ class ThreadOwner(SimulatedProcess, Protocol):
     def monotonic_ns(self) -> int:
         """Returns the time that `time.monotonic_ns` shows."""
 
+    def warn(self, what: str, remedy: str) -> None:
+        """Records a warning about the running code."""
+
     def block_loop(self, duration_ns: int) -> None:
         """Simulates `time.sleep` on the event loop."""
 
