@@ -26,7 +26,6 @@ README_LINK: Final = "(docs/reference/evidence.md#record-of-the-simulator)"
 CONFIDENCE: Final = 0.95
 APPLICATIONS: Final = "applications"
 """The `size` of a range of generated applications (`tests/applications`). Their seeds are not the simulator's."""
-_FAULT_NAMES: Final = {"large_mesh": "a large cluster", "overload": "an overloaded host"}
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -219,13 +218,13 @@ def _totals(record: Record) -> dict[str, str]:
         faults.update(each.faults)
         reached.update(each.reached)
     plain = sum(each.seeds for each in record if not each.is_compiled)
-    absent = [_FAULT_NAMES.get(kind, kind.replace("_", " ")) for kind in FAULT_KINDS if not faults[kind]]
+    absent = [description for kind, description in FAULT_KINDS.items() if not faults[kind]]
     totals = {
         "virtual time": f"{sum(each.virtual_hours for each in record):,.1f} hours",
         "calls acknowledged": f"{sum(each.acknowledged for each in record):,}",
         "of these, lost although their disks survived": f"{sum(each.lost for each in record):,}",
         "faults": f"{faults.total():,}",
-        "kinds of fault that never happened": ", ".join(absent) or "none",
+        "kinds of fault that never happened": "; ".join(absent) or "none",
     }
     if not plain:  # compiled cores bypass most markers
         return totals
