@@ -24,15 +24,20 @@ def run() -> list[str]:
         mesh.start()
         cluster.crash("n2", wipe=False)
         mesh.advance(4)
-        cluster.restart("n2")
-        mesh.advance(0.5)  # n2 is still searching, so it claims the job later, under the higher ballot
         job = work.submit("n1", work_ms=10)
-        endpoint.send(endpoint.submit, "n2", job)
-        mesh.advance(3)
+        mesh.advance(1)
         endpoint.send(endpoint.result, "n3", job)
         mesh.advance(1)
+        cluster.crash("n1", wipe=False)
+        cluster.restart("n2")
+        mesh.advance(0.2)
+        job.delay_ms = 2_000  # n2 has bootstrapped by then, and claims the job under a higher ballot than n1 had
+        endpoint.send(endpoint.submit, "n2", job)
+        mesh.advance(4)
         cluster.network.heal(around("n2", cluster.names))
-        mesh.advance(15)
+        mesh.advance(12)
+        cluster.restart("n1")
+        mesh.advance(5)
         violations = job_verdict(mesh, work)
         results = [report.outcome for report in job.reports]
         if len(job.executions) != 2 or len(results) != 4 or len(set(results[1:])) != 1:
