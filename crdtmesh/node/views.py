@@ -206,7 +206,7 @@ def warnings_of(
     yield from (Condition.PEER_AWAITED.says(name=name) for name in bootstrapper.awaited)
     if voter := bootstrapper.awaited_voter:
         yield Condition.SOLE_VOTER_AWAITED.says(name=voter)
-    if bootstrapper.lacks_state:
+    if bootstrapper.lacks_state and not engine.replica.first_fetch.sources():
         yield Condition.STATE_AWAITED.says()
     if bootstrapper.values_yielded:
         yield Condition.VALUES_GIVEN.says(count=bootstrapper.values_yielded)

@@ -85,6 +85,7 @@ class Replica:
 
     Attributes:
         bootstrap: forms a new mesh with this node as its first voter, or lets the node join another mesh.
+        first_fetch: says whether a new node has the data of its linked peers.
         lease: says whether this node's state is current enough to run durable calls and jobs, and provides the median
             of the voters' clocks.
         lifetimes: applies the ttls of templates to the states of their instances.
@@ -123,6 +124,7 @@ class Replica:
         self._repairer: Final = Repairer(kernel, rng)
         self._quorum: Final = Quorum(kernel, self._updates, rng)
         self.bootstrap: Final = self._quorum.bootstrap
+        self.first_fetch: Final = self._quorum.first_fetch
         self.lease: Final = self._quorum.lease
         self._updates.agreed_ms = lambda wall_ms: self.lease.clock.median_ms(kernel.now_ns, wall_ms)
         self._updates.has_majority = lambda: self.lease.state is LeaseState.CURRENT

@@ -6,6 +6,9 @@ lapse when their node stops or restarts, without a coordinator or an expiry time
 
 An entry also lists its writer's `abilities`. This list is used while the writer is absent; a live member's abilities
 come from its gossip tag. An absent node that has not listed an ability is assumed to lack it.
+
+A node that is fetching its first state *cedes* each actor that a caught-up node hosts: its own offer does not count.
+Its entry has the field `standby`, to which it moves those offers, so that earlier releases do not see them either.
 """
 
 from __future__ import annotations
@@ -65,14 +68,16 @@ def announcement(
     *,
     latched: Sequence[Ability] = (),
     remote: Mapping[str, bool] | None = None,
+    standby: Collection[ActorAddress] | None = None,
 ) -> Operation:
     """Returns the operation that announces a node's actors and the topics that its clients subscribe to.
 
     `latched` has the releases whose `FeatureGate` is open permanently. `remote` has the systems of other meshes to
-    which the node is a gateway, and whether it is connected to each.
+    which the node is a gateway, and whether it is connected to each. `standby` is None unless the node is
+    fetching, and then has the actors to hide from earlier releases.
     """
-    actors: list[PlainValue] = [
-        [
+    rows: dict[ActorAddress, PlainValue] = {
+        offer.address: [
             offer.address.system,
             offer.address.name,
             offer.state_type,
@@ -83,8 +88,11 @@ def announcement(
             [list(channel) for channel in offer.channels],
         ]
         for offer in sorted(offers, key=lambda offer: offer.address)
-    ]
-    entry: dict[str, PlainValue] = {"start": start_id.hex(), "actors": actors}
+    }
+    entry: dict[str, PlainValue] = {"start": start_id.hex()}
+    if standby is not None:
+        entry["standby"] = [rows.pop(address) for address in sorted(standby)]
+    entry["actors"] = list(rows.values())
     entry.update((ability.value, True) for ability in Ability)
     consumers: list[PlainValue] = [
         [offer.address.system, offer.address.name, action, host] for offer in offers for action, host in offer.consumers
@@ -167,6 +175,7 @@ class _Entry(NamedTuple):
     abilities: frozenset[Ability]
     latched: frozenset[Ability]
     remote: dict[str, bool]
+    is_fetching: bool
 
 
 class Announcements:
@@ -252,9 +261,31 @@ class Announcements:
     def offers(self) -> dict[str, Offers]:
         """Returns the actors that each other live node can run.
 
-        Read-only nodes are left out: they cannot store state.
+        Read-only nodes are left out: they cannot store state. So are the actors that fetching nodes cede.
         """
-        return {node: entry.offers for node, entry in self._others() if node not in self.read_only}
+        found = {node: entry.offers for node, entry in self._others() if node not in self.read_only}
+        if fetching := found.keys() & self.fetching_peers():
+            ceded = self.hosted_with_state()
+            for node in fetching:
+                found[node] = [offer for offer in found[node] if offer.address not in ceded]
+        return found
+
+    def fetching_peers(self) -> list[str]:
+        """Returns the other live nodes that are fetching their first state."""
+        return [node for node, entry in self._others() if entry.is_fetching]
+
+    def hosted_with_state(self) -> frozenset[ActorAddress]:
+        """Returns the actors that have a host on a live node that has caught up and can write, including this node."""
+        return frozenset(
+            offer.address
+            for node, entry in self._entries.items()
+            if self._live.get(node) == entry.start and not entry.is_fetching and node not in self.read_only
+            for offer in entry.offers
+        )
+
+    def knows_all_peers(self) -> bool:
+        """Whether an announcement of each other live node has arrived."""
+        return self._live.keys() - {self._node} <= self._entries.keys()
 
     def gateways(self) -> dict[str, dict[str, bool]]:
         """Returns, for each remote system, the other nodes that have its setting, and whether each is connected.
@@ -329,6 +360,7 @@ def _read(value: Any) -> _Entry | None:
         }
         formats = {(system, name): tuple(map(str, texts)) for system, name, texts in value.get("formats", ())}
         ttls = {(system, name): max(0, int(ttl_ms)) for system, name, ttl_ms in value.get("ttls", ())}
+        rows = [*value["actors"], *value.get("standby", ())]
         offers = [
             ActorOffer(
                 address=ActorAddress(system, name),
@@ -351,7 +383,7 @@ def _read(value: Any) -> _Entry | None:
                 limits=limits.get((system, name), ()),
                 consumers=tuple(consumers.get((system, name), ())),
             )
-            for system, name, state_type, actions, kind, state, is_available, channels in value["actors"]
+            for system, name, state_type, actions, kind, state, is_available, channels in rows
         ]
         # Announcements from the first release have no "topics" field.
         topics = tuple(Topic(system, name) for system, name in value.get("topics", ()))
@@ -362,4 +394,4 @@ def _read(value: Any) -> _Entry | None:
         return None
     abilities = frozenset(ability for ability in Ability if value.get(ability.value) is True)
     latched = frozenset(release for release, field in _LATCH_FIELDS.items() if value.get(field) == release.value)
-    return _Entry(start, offers, topics, abilities, latched, remote)
+    return _Entry(start, offers, topics, abilities, latched, remote, "standby" in value)

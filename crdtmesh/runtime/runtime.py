@@ -627,8 +627,13 @@ class Runtime:
         offers: Mapping[str, Offers],
         topics: Mapping[str, Sequence[Topic]] = MappingProxyType({}),
         read_only: Collection[str] = (),
+        ceded: frozenset[ActorAddress] = frozenset(),
     ) -> None:
-        """Replaces what this node knows of the other live nodes: their actors, topics and failed disks."""
+        """Replaces what this node knows of the other live nodes: their actors, topics and failed disks.
+
+        `ceded` has the actors that this node leaves to them; see `Placement`.
+        """
+        self._kernel.placement.ceded = ceded
         self._subscribers.remote_offers_changed(topics)
         self._remote_offers.replace(offers)
         self._remote_offers.read_only = read_only

@@ -2,12 +2,15 @@
 
 from collections.abc import Sequence
 
+from crdtmesh.node.actors.announcer import Announcer
 from crdtmesh.node.voting.bootstrapper import Bootstrapper
+from crdtmesh.node.voting.first_state import FirstState
 from crdtmesh.replication.quorum.bootstrap import Bootstrap
 from crdtmesh.replication.quorum.bootstrap_status import BootstrapStatus
 from crdtmesh.replication.quorum.recovery import Recovery
 from crdtmesh.replication.quorum.writes import QuorumWrites
 from crdtmesh.runtime.runtime import Runtime
+from simulations.joins import stories
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted
 
@@ -75,6 +78,21 @@ def found_a_mesh_though_invited(patch: Patch) -> None:
     patch.setattr(Bootstrapper, "_is_first", is_first)
 
 
+def vote_before_the_data_has_arrived(patch: Patch) -> None:
+    """Violates: a new node registers as a voter only once it has its linked peers' data."""
+    patch.setattr(FirstState, "may_vote", lambda self: True)
+
+
+def never_vote_after_a_transfer(patch: Patch) -> None:
+    """Violates: a transfer only delays a node's registration as a voter."""
+    patch.setattr(FirstState, "_release_registrations", lambda self: None)
+
+
+def take_actors_before_the_data_has_arrived(patch: Patch) -> None:
+    """Violates: a fetching node leaves its actors to the nodes that have caught up."""
+    patch.setattr(Announcer, "set_fetching", lambda self, is_fetching: None)
+
+
 PLANTED: Sequence[Planted] = (
     Planted(join_as_a_mesh_of_several, scenario="called_in_its_first_moment"),
     Planted(have_several_give_way_to_one, scenario="called_in_its_first_moment"),
@@ -83,5 +101,8 @@ PLANTED: Sequence[Planted] = (
     Planted(go_on_with_what_was_under_way, scenario="called_while_it_yields"),
     Planted(found_a_mesh_at_once, scenario="started_together"),
     Planted(found_a_mesh_though_invited, scenario="invited_by_one_that_is_off"),
+    Planted(vote_before_the_data_has_arrived, history=stories.single_node_grows),
+    Planted(never_vote_after_a_transfer, history=stories.two_nodes_join_at_once),
+    Planted(take_actors_before_the_data_has_arrived, history=stories.two_nodes_join_at_once),
 )
 """The bugs of this module."""

@@ -13,6 +13,7 @@ from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.levels import NON_VOTERS_KEY, VOTERS_PREFIX, VOTERS_TYPE
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.abilities import Ability
+from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.announcements import ANNOUNCEMENT_TYPE, Announcements, announcement, entry_key, is_entry_key
 from crdtmesh.runtime.definition import MESH_SYSTEM
 
@@ -55,6 +56,8 @@ class Announcer:
         self._refused = refused
         self._has_announced = False
         self._contradictions = 0
+        self._is_fetching = False
+        self._announced_standby: frozenset[ActorAddress] | None = None
         for key in filter(is_entry_key, engine.replica.ungrouped(MESH_SYSTEM, ANNOUNCEMENT_TYPE)):
             self._read(key)
         self._update_gates()
@@ -85,9 +88,16 @@ class Announcer:
             if key.key == self._node:
                 self._contradict()
 
+    def set_fetching(self, *, is_fetching: bool) -> None:
+        """Sets whether this node cedes its actors to the nodes that have caught up."""
+        self._is_fetching = is_fetching
+        if self._has_announced:
+            self._refresh()
+
     def announce(self) -> None:
         """Writes the actors that this node currently offers, and the topics that its clients subscribe to."""
         self._has_announced = True
+        self._announced_standby = self._standby()
         runtime = self._engine.runtime
         said = announcement(
             self._start_id,
@@ -95,6 +105,7 @@ class Announcer:
             runtime.topics(),
             latched=[gate.release for gate in self._gates if gate.is_latched],
             remote=runtime.remote_systems.announced(),
+            standby=self._announced_standby,
         )
         try:
             self._engine.replica.update(entry_key(self._node), [said], ticket=None, wall_ms=self._wall_ms())
@@ -154,10 +165,20 @@ class Announcer:
         view = self._engine.replica.read(key)
         self.announcements.set_entry(key.key, view.value() if view is not None else None)
 
+    def _standby(self) -> frozenset[ActorAddress] | None:
+        """Returns this node's actors that a caught-up node hosts, or may host; None unless this node is fetching."""
+        if not self._is_fetching:
+            return None
+        own = frozenset(offer.address for offer in self._engine.runtime.offers())
+        return own & self.announcements.hosted_with_state() if self.announcements.knows_all_peers() else own
+
     def _refresh(self) -> None:
         said = self.announcements
+        if self._has_announced and self._standby() != self._announced_standby:
+            self.announce()
+        ceded = said.hosted_with_state() if self._is_fetching else frozenset()
         self._engine.runtime.remote_systems.set_gateways(said.gateways())
-        self._engine.runtime.remote_offers_changed(said.offers(), said.topics(), said.read_only)
+        self._engine.runtime.remote_offers_changed(said.offers(), said.topics(), said.read_only, ceded)
         self._engine.wake()
 
 

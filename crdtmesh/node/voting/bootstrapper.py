@@ -83,6 +83,7 @@ class Bootstrapper:
         store: remembers the members that this node has met.
         search_s: how long to search for peers; 0 if there is no way to find any.
         is_empty: whether this node started without state.
+        is_resuming: whether it was restarted before it had all of its first state.
         needs_peers: whether this node's settings say that it is not meant to be a mesh by itself.
 
     Attributes:
@@ -100,6 +101,7 @@ class Bootstrapper:
         store: FileStore | None = None,
         search_s: float = DISCOVERY_WAIT_S,
         is_empty: bool = True,
+        is_resuming: bool = False,
         needs_peers: bool = False,
     ) -> None:
         self.values_yielded = 0
@@ -111,7 +113,11 @@ class Bootstrapper:
         self._reopen = reopen
         self._invitation = invitation or Invitation()
         self._search_s = search_s
-        self._awaits_state = is_empty
+        self._is_empty = is_empty
+        self._awaits_state = is_empty or is_resuming
+        self._fetch = engine.replica.first_fetch
+        # The members whose links went down while this node lacked events that they had listed.
+        self._lost_sources: set[str] = set()
         self._linked: dict[str, BootstrapStatus] = {}
         self._lacks_state = needs_peers and self.status.is_new
         # The peers that belonged to a mesh at their latest handshake. Recorded only while this node lacks the state.
@@ -215,8 +221,32 @@ class Bootstrapper:
     def awaits_state(self) -> bool:
         """Whether this node started empty and still expects to receive its first state from a peer."""
         if self._awaits_state and self._began_s is not None:
-            self._awaits_state = not self._bootstrap.has_first_state and self._may_get_state()
+            may_get_state = self._may_get_state() if self._is_empty else self._may_find_peers
+            lacks_any = may_get_state and not self._bootstrap.has_first_state
+            self._awaits_state = lacks_any or self.expects_link or bool(self._fetch.sources())
         return self._awaits_state
+
+    @property
+    def expects_link(self) -> bool:
+        """Whether all linked peers are new, and the link to another live node, which may have the data, is due."""
+        admitted = self._admitted
+        are_all_new = all(self._linked.get(peer, NEW).is_new for peer in admitted)
+        is_due = self._searched_s < UNLINKED_S and not self._bootstrap.is_sole_voter
+        return are_all_new and is_due and not {self._node, *admitted}.issuperset(self._peers())
+
+    @property
+    def has_lost_source(self) -> bool:
+        """Whether a transfer from a member was interrupted, and this node neither is nor reaches a voter.
+
+        It could not count toward quorum now, and its registration would cost the returning member its majority.
+        """
+        return bool(self._lost_sources.difference(self._admitted)) and {self._node, *self._admitted}.isdisjoint(
+            self._voters
+        )
+
+    def forget_source(self, name: str) -> None:
+        """Stops expecting the rest of a transfer from a member."""
+        self._lost_sources.discard(name)
 
     @property
     def lacks_state(self) -> bool:
@@ -247,8 +277,14 @@ class Bootstrapper:
         while self.awaits_state and not is_stopping():  # noqa: ASYNC110 - no event signals arriving state
             await asyncio.sleep(_AGAIN_S)
 
+    @property
+    def _may_find_peers(self) -> bool:
+        return self._searched_s < (
+            self._search_s if self._search_s > DISCOVERY_WAIT_S else min(self._search_s, REACH_S)
+        )
+
     def _may_get_state(self) -> bool:
-        if self._searched_s < (self._search_s if self._search_s > DISCOVERY_WAIT_S else min(self._search_s, REACH_S)):
+        if self._may_find_peers:
             return True
         if any(not theirs.is_new for theirs in self._linked.values()) or not self.status.is_new:
             return True
@@ -297,13 +333,19 @@ class Bootstrapper:
 
     def parted(self, peer: str) -> None:
         """Forgets the bootstrap status of a peer whose link is down."""
-        self._linked.pop(peer, None)
+        if not self._linked.pop(peer, NEW).is_new and peer in self._fetch.awaited_peers():
+            self._lost_sources.add(peer)
 
     # --- helpers
 
     @property
     def _searched_s(self) -> float:
         return 0.0 if self._began_s is None else asyncio.get_running_loop().time() - self._began_s
+
+    @property
+    def _admitted(self) -> Sequence[str]:
+        """The peers with which the replica exchanges state. That begins some time after their hellos."""
+        return self._engine.replica.lease.linked_peers()
 
     @property
     def _unlinked(self) -> set[str]:

@@ -15,7 +15,7 @@ class Rank(IntEnum):
     """How well a node is suited to vote. The numbers are stored."""
 
     UNFIT = 0
-    """It is stopping, or has `votes = false`."""
+    """It is stopping, is fetching its first state, or has `votes = false`."""
     ORDINARY = 1
     PREFERRED = 2
 

@@ -15,7 +15,7 @@ import asyncio
 import contextlib
 import logging
 import math
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Final
 
 from crdtmesh.engine.ports import CommitLost, LevelUnreached
@@ -53,16 +53,25 @@ class Chooser:
 
     Args:
         own: this node's settings.
+        may_vote: returns whether this node has the data that a new voter needs.
         replace_after_s: see `REPLACE_AFTER_S`.
     """
 
-    def __init__(self, removals: Removals, own: Candidate, *, replace_after_s: float = REPLACE_AFTER_S) -> None:
+    def __init__(
+        self,
+        removals: Removals,
+        own: Candidate,
+        *,
+        may_vote: Callable[[], bool],
+        replace_after_s: float = REPLACE_AFTER_S,
+    ) -> None:
         self._removals = removals
         self._engine = removals.engine
         self._voters = removals.voters
         self._candidates = removals.voters.candidates
         self._node = removals.voters.node
         self._own = own
+        self._may_vote = may_vote
         self._replace_after_s = replace_after_s
         self._clock = asyncio.get_running_loop().time
         self._task: asyncio.Task[None] | None = None
@@ -151,6 +160,10 @@ class Chooser:
     def _is_voter(self) -> bool:
         return self._node in self._engine.replica.voters(MESH_SYSTEM)
 
+    @property
+    def _own_rank(self) -> Rank:
+        return self._own.rank if self._is_voter or self._may_vote() else Rank.UNFIT
+
     def _ranks(self) -> dict[str, Rank]:
         """Returns the ranks of the voters and candidates that are reachable and can write, including this node."""
         replica, runtime = self._engine.replica, self._engine.runtime
@@ -159,10 +172,10 @@ class Chooser:
         read_only = runtime.instances.remote_offers.read_only
         ranks = {name: rank for name, rank in ranks.items() if runtime.reaches(name) and name not in read_only}
         if not replica.is_read_only:
-            ranks[self._node] = self._own.rank
+            ranks[self._node] = self._own_rank
             # In a partial partition, a voter that misses this preferred node demotes it. Returning at once would loop.
             if not self._is_voter and self._clock() < self._promoted_s + self._replace_after_s:
-                ranks[self._node] = min(self._own.rank, Rank.ORDINARY)
+                ranks[self._node] = min(self._own_rank, Rank.ORDINARY)
         return ranks
 
     def _reaches_majority(self, ranks: dict[str, Rank]) -> bool:
@@ -209,7 +222,7 @@ class Chooser:
         if not voters.is_limited or voters.has_left:
             candidates.record(self._node, None)
         elif self._node in candidates.by_name or (replica.is_reconciled and replica.voters(MESH_SYSTEM)):
-            candidates.record(self._node, self._own)
+            candidates.record(self._node, self._own._replace(rank=self._own_rank))
         if self._is_first_voter():
             # A node that is alone may yet join a mesh, whose value it must not replace.
             if replica.lease.linked_peers():

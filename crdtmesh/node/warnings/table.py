@@ -375,6 +375,14 @@ class Condition(Enum):
         "this node is not ready, because it started empty and has not received its cluster's state; start the other "
         "nodes, and check discovery and --join",
     )
+    FETCHING = _Row(
+        "this node is fetching its cluster's state from {names:.200}, and has {percent} % of the updates; wait until "
+        "it is ready before you stop another node",
+    )
+    MAJORITY_IS_ONE_DISK = _Row(
+        "{voter!r:.64} is the only voter while the state is transferred to {names:.200}, so a write at level majority "
+        "may be on one disk only; keep that node running",
+    )
     PEER_AWAITED = _Row(
         "this node is new, and requests that need a majority wait for a link to {name!r:.64}: start that node, "
         "or continue without it by crdtmesh members remove {name:.64}",

@@ -22,6 +22,7 @@ from crdtmesh.replication.outputs import CommitFailed, EntryKey, EventRun, ReadA
 from crdtmesh.replication.quorum import messages as quorum_wire
 from crdtmesh.replication.quorum.bootstrap import Bootstrap
 from crdtmesh.replication.quorum.coordinator import Coordinator
+from crdtmesh.replication.quorum.first_fetch import FirstFetch
 from crdtmesh.replication.quorum.lease import Lease
 from crdtmesh.replication.quorum.recovery import Recovery
 from crdtmesh.replication.quorum.voter import Voter
@@ -38,10 +39,11 @@ from crdtmesh.replication.updates import Updates
 # before a restart are ignored. The upper half of the range stays free for counting up.
 _RANDOM_BITS = 58
 
-# `Recovery`, `VoterHandoff` and `Lease` number their requests from the same random number. The last two each flip one
-# bit in it, so that their responses can be told apart.
+# `Recovery`, `VoterHandoff`, `Lease` and `FirstFetch` number their requests from the same random number. The last three
+# each flip one bit in it, so that their responses can be told apart.
 _HANDOFF_BIT = 1 << 25
 _LEASE_BIT = 1 << 56
+_FIRST_FETCH_BIT = 1 << 55
 
 
 class Quorum:
@@ -53,6 +55,7 @@ class Quorum:
         recovery: decides whether this node counts toward quorum.
         lease: says whether this node is current enough to start durable calls and jobs.
         bootstrap: bootstraps a mesh, and knows which mesh this node belongs to.
+        first_fetch: says whether a new node has the data of its linked peers.
         on_flush: the methods that the replica calls, if they have work, before it hands its records to the disk.
     """
 
@@ -70,6 +73,7 @@ class Quorum:
         self.coordinator = Coordinator(kernel, self.voters, self.recovery, self.registrations, self.promises, rng=rng)
         self.bootstrap = Bootstrap(kernel, updates, self.voters, self.recovery, self.coordinator)
         self.lease = Lease(kernel, self.voters, self.recovery, self.coordinator.next_number, number=number ^ _LEASE_BIT)
+        self.first_fetch = FirstFetch(kernel, number=number ^ _FIRST_FETCH_BIT)
         self.on_flush: Mapping[FlushStep, Callable[[], None]] = {
             FlushStep.RECOVERY: self._flush_recovery,
             FlushStep.HANDOVER: self._flush_handoff,
@@ -209,6 +213,7 @@ class Quorum:
     def peer_up(self, peer: str) -> None:
         """Notifies all parts that the link to a peer is up."""
         self._kernel.due.add(FlushStep.COORDINATOR)
+        self.first_fetch.peer_up(peer)
         self.recovery.peer_up(peer)
         self._handoff.peer_up(peer)
         self.coordinator.peer_up(peer)
@@ -217,6 +222,7 @@ class Quorum:
     def peer_down(self, peer: str) -> None:
         """Notifies all parts that the link to a peer is down."""
         self._kernel.due.add(FlushStep.COORDINATOR)
+        self.first_fetch.peer_down(peer)
         self.recovery.peer_down(peer)
         self._handoff.peer_down(peer)
         self._voter.peer_down(peer)
@@ -242,6 +248,7 @@ class Quorum:
     def on_mark(self, source: str, mark: quorum_wire.Mark, system: System, _: wire.Frame) -> None:
         """Handles MARK, part of a catch-up response: the events that a peer has applied in one system."""
         self._kernel.systems.keep(system)
+        self.first_fetch.on_mark(source, system, mark)
         self.recovery.on_mark(source, system, mark)
         self._handoff.on_mark(source, system, mark)
         self.lease.on_mark(source, system, mark)
@@ -253,6 +260,7 @@ class Quorum:
 
     def on_told(self, source: str, told: quorum_wire.Told) -> None:
         """Handles TOLD, the last message of a peer's response to a catch-up request."""
+        self.first_fetch.on_told(source, told)
         self.recovery.on_told(source, told)
         self._handoff.on_told(source, told)
         self.lease.on_told(source, told)
@@ -292,6 +300,7 @@ class Quorum:
     def awaited_peers(self) -> list[str]:
         """Returns the linked peers whose events a catch-up waits for, so that anti-entropy must not back off."""
         awaited = {*self.lease.awaited_peers(), *self.recovery.awaited_peers(), *self._handoff.awaited_peers()}
+        awaited.update(self.first_fetch.awaited_peers())
         return [peer for peer in self._kernel.outbox.peers if peer in awaited]
 
     def ask_again(self) -> None:

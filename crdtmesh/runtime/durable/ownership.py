@@ -341,8 +341,9 @@ class Ownership:
 
     def _proposed(self, hashed: ActorAddress, actor: ActorAddress) -> str:
         """Returns the rendezvous hash's winner among the nodes that host the actor; empty if no node does."""
-        own = (self._node,) if self._can_run(actor) else ()
-        return self._kernel.placement.winner(hashed, (*self._able_peers(actor), *own))
+        placement, peers = self._kernel.placement, self._able_peers(actor)
+        own = (self._node,) if self._can_run(actor) and not placement.cedes(actor, peers) else ()
+        return placement.winner(hashed, (*peers, *own))
 
     def _can_run(self, actor: ActorAddress) -> bool:
         """Whether this node has a host for an actor, or a connection to its mesh."""

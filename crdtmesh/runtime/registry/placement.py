@@ -15,7 +15,7 @@ from collections.abc import Collection, Iterable, Sequence
 from hashlib import blake2b
 from typing import NamedTuple
 
-from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.address import ActorAddress, declared_as
 from crdtmesh.runtime.definition import StateKind
 
 
@@ -47,13 +47,18 @@ class Placement:
 
     Args:
         key: the mesh's hash key, at most 64 bytes. Nodes with different keys would choose different owners.
+
+    Attributes:
+        ceded: the actors and templates that this node leaves to its peers while it fetches its first state. The peers
+            do not count its offers of them either.
     """
 
-    __slots__ = ("_key", "node")
+    __slots__ = ("_key", "ceded", "node")
 
     def __init__(self, node: str, key: bytes) -> None:
         self.node = node
         self._key = key
+        self.ceded: frozenset[ActorAddress] = frozenset()
 
     def where(
         self,
@@ -85,7 +90,7 @@ class Placement:
             nearest = owner(address, (name for name in offering if name in reachable), self._key, self.node)
             return NOWHERE if nearest is None else Place(Site.PEER, nearest)
         candidates = [*offering, self.node] if has_local_host else offering
-        first = owner(address, candidates, self._key)
+        first = owner(address, offering if self.cedes(address, offering) else candidates, self._key)
         if first is None or first == self.node:
             return LOCAL if first else NOWHERE
         if first in reachable:
@@ -103,7 +108,11 @@ class Placement:
 
     def owns(self, address: ActorAddress, offering: Sequence[str]) -> bool:
         """Whether the rendezvous hash picks this node as an actor's owner, among itself and the `offering` nodes."""
-        return owner(address, (*offering, self.node), self._key) == self.node
+        return not self.cedes(address, offering) and owner(address, (*offering, self.node), self._key) == self.node
+
+    def cedes(self, address: ActorAddress, offering: Sequence[str]) -> bool:
+        """Whether this node leaves an actor to the `offering` nodes."""
+        return bool(self.ceded) and bool(offering) and declared_as(address) in self.ceded
 
 
 def owner(address: ActorAddress, nodes: Iterable[str], key: bytes, salt: str = "") -> str | None:

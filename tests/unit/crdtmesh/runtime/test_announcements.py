@@ -69,3 +69,32 @@ def test_offers_of_an_unreachable_node_are_remembered() -> None:
     assert [] == directory.lost(STOCK.address)
     directory.set_live({"a": START.hex()})
     assert [] == directory.lost(CART.address)
+
+
+def _beside_a_fetching_node(host: str, standby: set[ActorAddress] | None = None) -> Announcements:
+    """Returns what "a" knows if `host` offers the cart, and the fetching node "new" offers the cart and the stock."""
+    directory = Announcements("a")
+    directory.set_entry(host, announcement(START, [CART], standby=standby).arguments[0])
+    directory.set_entry("new", announcement(START, [CART, STOCK], standby={STOCK.address}).arguments[0])
+    directory.set_live(dict.fromkeys((host, "new"), START.hex()))
+    return directory
+
+
+def test_fetching_node_offers_only_the_actors_that_no_caught_up_node_hosts() -> None:
+    assert {"new": [STOCK]} == _beside_a_fetching_node("a").offers()
+    assert {"b": [CART], "new": [STOCK]} == _beside_a_fetching_node("b").offers()
+
+
+def test_fetching_nodes_cede_nothing_to_each_other() -> None:
+    assert {"b": [CART], "new": [CART, STOCK]} == _beside_a_fetching_node("b", standby=set()).offers()
+
+
+def test_fetching_node_offers_an_actor_when_its_caught_up_host_is_gone() -> None:
+    directory = _beside_a_fetching_node("b")
+    directory.set_live({"new": START.hex()})
+    assert {"new": [CART, STOCK]} == directory.offers()
+
+
+def test_standby_actors_are_not_in_the_field_that_earlier_releases_read() -> None:
+    entry = announcement(START, [CART, STOCK], standby={CART.address}).arguments[0]
+    assert ["stock"] == [name for _, name, *_ in entry["actors"]]

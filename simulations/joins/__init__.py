@@ -1,0 +1,1 @@
+"""Nodes that join a mesh whose data takes minutes to transfer."""
