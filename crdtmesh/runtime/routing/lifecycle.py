@@ -257,7 +257,9 @@ class Lifecycle:
         if problem is None and now_ns - activation.claim.asked_ns > LOAD_TIMEOUT_NS:
             # The node was paused during the load, so the response may be stale.
             problem = ErrorCode.TIMEOUT, "a majority answered too late when it was asked for the state; call again"
-        if problem is None:
+        if problem is None and self._may_have_rivals(activation):
+            activation.claim.expire(now_ns)
+        elif problem is None:
             activation.claim.confirm(activation.claim.asked_ns, now_ns)
         if activation.late_answers:
             self._responses.answered_late(activation, problem, now_ns=now_ns)
@@ -274,6 +276,17 @@ class Lifecycle:
         for turn in list(activation.mailbox):
             self._replies.fail(turn, problem[0], Outcome.NOT_APPLIED, problem[1])
         self._deactivate(activation)
+
+    def _may_have_rivals(self, activation: Activation) -> bool:
+        """Whether this is the first load of an eager actor that has no call yet, in a mesh of several nodes.
+
+        If hosts register together, each node takes a ballot before it knows of the other hosts. The owner's may not be
+        the highest, so its first call must renew it, or that call would fail as `peer_lost`.
+        """
+        definition, claim = activation.definition, activation.claim
+        is_first = not (claim.fresh_until_ns or claim.expired_ns)
+        is_unused = definition.is_eager and not definition.address.parent and activation.is_idle
+        return is_first and is_unused and len(self._kernel.lease.voters) > 1
 
     # --- move
 

@@ -217,7 +217,9 @@ class PendingRoutes:
         """Returns the repetition of a route that is not a task's, if its target would recognise a duplicate."""
         actor = call.actor
         offer = self._instances.described(self._resolved(actor, call.operation_id))
-        state = StateKind.NONE if offer is None or offer.kind is Kind.POOLED else offer.state
+        if offer is None:  # a later retry may succeed, so the request is not invalid
+            return _failure(turn, ErrorCode.UNKNOWN_ACTOR, f"no live node hosts {actor}; retry when one does")
+        state = StateKind.NONE if offer.kind is Kind.POOLED else offer.state
         if state is StateKind.OPAQUE:
             return call
         if state is StateKind.MERGED and record.node:
