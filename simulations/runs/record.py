@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from crdtmesh.common.terminal_text import counted
-from simulations.runs.fault_kinds import FAULT_KINDS
+from simulations.runs.fault_kinds import FAULTS
 from simulations.runs.marks import MARKS
 from simulations.runs.report import Report
 from simulations.runs.results import Origin
@@ -218,7 +218,7 @@ def _totals(record: Record) -> dict[str, str]:
         faults.update(each.faults)
         reached.update(each.reached)
     plain = sum(each.seeds for each in record if not each.is_compiled)
-    absent = [description for kind, description in FAULT_KINDS.items() if not faults[kind]]
+    absent = [description for kind, description in FAULTS.items() if not faults[kind]]
     totals = {
         "virtual time": f"{sum(each.virtual_hours for each in record):,.1f} hours",
         "calls acknowledged": f"{sum(each.acknowledged for each in record):,}",
