@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.persistence.errors import CorruptRecord
 from crdtmesh.replication.anti_entropy import missing_parts
 from crdtmesh.replication.anti_entropy.repair_session import RepairSession
 from crdtmesh.replication.exchange import Exchange
@@ -175,6 +176,12 @@ FAULTS: list[Callable[[pytest.MonkeyPatch], None]] = [
     keep_chunks_that_are_outdated,
 ]
 
+# The faults that one of production's own checks notices first. Any other exception means that the patch is broken.
+CHECKS = {
+    trim_above_what_was_applied: "only applied events may be trimmed",
+    log_a_takeover_without_its_chunks: "offered without their entries",
+}
+
 
 @pytest.mark.parametrize("plant", FAULTS, ids=lambda plant: plant.__name__)
 def test_planted_fault_is_noticed(plant: Callable[[pytest.MonkeyPatch], None], monkeypatch: pytest.MonkeyPatch) -> None:
@@ -183,7 +190,9 @@ def test_planted_fault_is_noticed(plant: Callable[[pytest.MonkeyPatch], None], m
         try:
             # Every other history is full of crashes.
             problems = History(seed, crashes=1 + seed % 2 * 5).run()
-        except Exception as error:  # a broken rule may also trip an internal check
+        except (AssertionError, CorruptRecord) as error:
+            if plant not in CHECKS or CHECKS[plant] not in str(error):
+                raise
             problems = [repr(error)]
         if problems:
             print(f"{plant.__name__}: noticed by history {seed}: {problems[0]}")

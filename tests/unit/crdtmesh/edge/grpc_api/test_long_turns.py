@@ -176,7 +176,8 @@ async def test_large_state_is_read_in_a_thread(bench: Bench) -> None:
 
     assert b"" == replies[short]
     assert ("ORSet", ELEMENTS) == values.plain_from_value(values_pb2.Value.FromString(replies[long]))
-    assert [threading.get_ident()] != bench.writers
+    assert 1 == len(bench.writers)
+    assert threading.get_ident() not in bench.writers
 
 
 async def test_reader_of_a_large_state_gets_the_disk_failure(bench: Bench) -> None:
