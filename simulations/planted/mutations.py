@@ -26,6 +26,7 @@ from simulations.planted.instances import PLANTED as PLANTED_INSTANCES
 from simulations.planted.jobs import PLANTED as PLANTED_JOBS
 from simulations.planted.late_retries import PLANTED as PLANTED_LATE_RETRIES
 from simulations.planted.messages import PLANTED as PLANTED_MESSAGES
+from simulations.planted.node import PLANTED as PLANTED_NODE
 from simulations.planted.outages import PLANTED as PLANTED_OUTAGES
 from simulations.planted.outbox_calls import PLANTED as PLANTED_OUTBOX_CALLS
 from simulations.planted.overlap import PLANTED as PLANTED_OVERLAP
@@ -79,6 +80,7 @@ BUGS: Final = (
     *PLANTED_HANDOVERS,
     *PLANTED_RESTARTS,
     *PLANTED_VOTERS,
+    *PLANTED_NODE,
 )
 """All that can be planted."""
 
