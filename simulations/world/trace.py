@@ -8,7 +8,7 @@ of notes, with their fields:
   peer, reason;
 - `persist` node, group, records; `stored` node, group, error;
 - `start` node, number of the start; `fault.<kind>` what it was about: a node, or several with commas between; `mend`;
-  `start_refused` node, reason;
+  `start_refused` node, reason; `exit` node: the end of an orderly stop;
 - `member.<change>` at which node, of whom, incarnation; `identity_needed` and others that cores report: node, detail;
 - `errand` node, number, actor, way; `errand_ended` node, number, outcome, reason; `heard` node, subscriber, number;
 - `stop_actor` node, actor: a request to passivate it;
