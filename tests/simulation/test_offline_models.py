@@ -42,8 +42,9 @@ def test_right_model_passes_200_seeds(make) -> None:
     check(make, "right", seeds=200)
 
 
-@pytest.mark.parametrize("seeds", [2, pytest.param(200, marks=pytest.mark.long)])
-def test_retries_with_one_id_apply_once_despite_outages(seeds: int) -> None:
+# In seed 66, the block ends just before a stalled link times out.
+@pytest.mark.parametrize("seeds", [[0, 66], pytest.param(200, marks=pytest.mark.long)])
+def test_retries_with_one_id_apply_once_despite_outages(seeds) -> None:
     @simulated(system, seeds=seeds)
     async def test(cluster) -> None:
         client = cluster.client()

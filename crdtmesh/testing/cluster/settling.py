@@ -6,6 +6,7 @@ from collections.abc import Callable, Coroutine
 from typing import Any, Final
 
 from crdtmesh.node.node import Node
+from crdtmesh.node.rights.counter_rights import replica_ids_of
 from crdtmesh.replication.levels import MAJORITY
 from crdtmesh.sdk.client.client import Client
 from crdtmesh.sdk.client.kept_calls import KeptCall
@@ -49,8 +50,18 @@ async def at_node(simulation: Simulation, name: str, work: Callable[[Node], Coro
 
 
 async def converge(simulation: Simulation) -> None:
-    """Waits until every node has the writes that any node has now. All nodes must be connected."""
+    """Waits until all links work, and every node has the writes that any node has now."""
     timeout_ns = _START_S_MAX * SECOND_NS
+
+    async def reach(node: Node) -> None:
+        # After a partition of a few seconds, a link may still count as up, but stall and then fail the next call.
+        peers = [name for name in simulation.names if name != node.name]
+        until_ns = simulation.scheduler.now_ns + timeout_ns
+        while simulation.scheduler.now_ns < until_ns:
+            responded = await replica_ids_of(node.engine, peers)
+            if len(responded) == len(peers) and not any(member.state == "suspect" for member in node.members()):
+                return
+            await asyncio.sleep(_START_POLL_S)
 
     async def send(node: Node) -> None:
         await node.engine.requests.confirm_applied(timeout_ns=timeout_ns)
@@ -59,7 +70,7 @@ async def converge(simulation: Simulation) -> None:
         for system in list(node.engine.replica.systems()):
             await node.engine.requests.read_range_at(system, "", MAJORITY, timeout_ns=timeout_ns)
 
-    for step in (send, receive):
+    for step in (reach, send, receive):
         await asyncio.gather(*(at_node(simulation, name, step) for name in simulation.names))
 
 
