@@ -1,5 +1,7 @@
 """The simulated cluster: how soon it finds five mistakes, whether it blames their cures, and its CPU time.
 
+All cases use `thorough=True`.
+
 - `mistakes`: the seeds until each mistake fails. More than the default number of seeds is an error.
 - `cures`: the CPU time of a seed of each cured application, over 40 seeds for each of `--pairs`. A failure is an error.
 - `idle_day`, `shop_day`: the CPU time of a day without work, and of a day of the example shop.
@@ -36,20 +38,22 @@ def run(children: Children, options: Options) -> Iterator[Line]:
     """Yields a line for each case and application."""
     if options.wants("mistakes"):
         for make in MISTAKES:
-            yield _line(f"mistakes/{make.__name__}", _seeds_until_found(make(is_cured=False)), "seeds")
+            yield figure_line(f"mistakes/{make.__name__}", _seeds_until_found(make(is_cured=False)), "seeds")
     if options.wants("cures"):
         for make in MISTAKES:
             progress(f"simulated_cluster: {options.pairs * _SEEDS_PER_PAIR} seeds of {make.__name__}")
-            yield _line(f"cures/{make.__name__}", _seed_s(make(is_cured=True), options.pairs * _SEEDS_PER_PAIR), _CPU)
+            yield figure_line(
+                f"cures/{make.__name__}", _seed_s(make(is_cured=True), options.pairs * _SEEDS_PER_PAIR), _CPU
+            )
     if options.wants("idle_day"):
-        yield _line("idle_day", _seed_s(Application(MISTAKES[0](is_cured=True).systems, _idle_day), 2), _CPU)
+        yield figure_line("idle_day", _seed_s(Application(MISTAKES[0](is_cured=True).systems, _idle_day), 2), _CPU)
     if options.wants("shop_day"):
-        yield _line("shop_day", _seed_s(Application([shop.system], _shop_day), 1), _CPU)
+        yield figure_line("shop_day", _seed_s(Application([shop.system], _shop_day), 1), _CPU)
     if options.wants("shop_faults"):
         application = Application([shop.system], vars(test_faults.test_books_balance_despite_faults)["scenario"])
-        yield _line("shop_faults", _seed_s(application, _SHOP_SEEDS), _CPU)
+        yield figure_line("shop_faults", _seed_s(application, _SHOP_SEEDS), _CPU)
     if options.wants("repeats"):
-        yield _line("repeats", _equal_runs(), "equal runs")
+        yield figure_line("repeats", _equal_runs(), "equal runs")
 
 
 def _seeds_until_found(application: Application) -> int:
@@ -97,12 +101,13 @@ def _digests() -> list[str]:
 
 
 def _play(application: Application, seed: int) -> Run:
-    return play(application.test, application.systems, seed)
+    return play(application.test, application.systems, seed, is_thorough=True)
 
 
-def _line(case: str, figure: float, unit: str) -> Line:
+def figure_line(case: str, figure: float, unit: str, *, bench: str = "simulated_cluster") -> Line:
+    """Returns the line of one figure."""
     return Line(
-        bench="simulated_cluster",
+        bench=bench,
         case=case,
         base=None,
         subject="three simulated nodes",

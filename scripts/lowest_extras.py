@@ -28,6 +28,7 @@ TESTS: Final = (
     "tests/unit/crdtmesh/edge/documents",
     "tests/unit/crdtmesh/crdts/yjs/library",
     "tests/unit/crdtmesh/observability",
+    "tests/unit/crdtmesh/testing/cluster/test_outages.py::test_cluster_starts_at_the_given_time",
     "tests/e2e/test_tracing.py",
 )
 

@@ -45,7 +45,7 @@ async def sell(browser: httpx.AsyncClient, sale_id: UUID, card: str = "good") ->
         await asyncio.sleep(1)
 
 
-@simulated(system, seeds=5)
+@simulated(system, seeds=5, thorough=True)
 async def test_books_balance_despite_faults(cluster: SimulatedCluster) -> None:
     async def serve_customers(browser: httpx.AsyncClient) -> None:
         for card in random.sample(["good", "good", "flaky", "declined"], 3):

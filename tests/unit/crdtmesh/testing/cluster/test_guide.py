@@ -1,11 +1,15 @@
 """The guide's mistake fails with a story, and its cure passes, beside the plugins that users have."""
 
+import contextlib
 import re
 import subprocess
 import sys
 from pathlib import Path
 
+import aiohttp
 import pytest
+
+from tests.unit.crdtmesh.testing.cluster.scenarios import passes, running, work
 
 GUIDE = Path(__file__).parents[5] / "docs" / "guides" / "simulation.md"
 FILE = re.compile(r"Save this as `(?P<name>\w+\.py)`:\n\n```python\n(?P<text>.*?)^```$", re.MULTILINE | re.DOTALL)
@@ -48,10 +52,30 @@ def test_mistake_of_the_guide_fails_and_its_cure_passes_that_seed(tmp_path: Path
 
     assert "Counterexample: seed" in report
     assert "attempt 2" in report
+    assert "crdtmesh/" not in report
     (seeds,) = set(re.findall(r"pass (seeds=\[\d+\]) to @simulated", report))
 
     (tmp_path / "billing.py").write_text(files["billing.py"].replace("uuid.uuid4().hex[:8]", "order"))
-    test = files["test_billing.py"].replace("billing.system)", f"billing.system, {seeds})")
+    test = files["test_billing.py"].replace("thorough=True)", f"thorough=True, {seeds})")
     (tmp_path / "test_billing.py").write_text(test + NEIGHBOURS)
 
     assert "3 passed" in run_pytest(tmp_path, "-n", "1")
+
+
+@pytest.mark.slow
+def test_lifespan_of_the_guide_closes_its_pool_only_with_the_last_host() -> None:
+    names = {"aiohttp": aiohttp, "contextlib": contextlib}
+    exec(re.search(r"```python\n(users = .*?)```", GUIDE.read_text(), re.DOTALL)[1], names)
+    system = running(lambda ctx: names["pool"].closed, concurrent=True)
+    system.lifespan = names["lifespan"]
+
+    async def test(cluster) -> None:
+        cluster.stop("n2")
+        cluster.crash("n3")
+        await cluster.advance(5)
+        assert not await work(cluster)
+        cluster.stop("n1.host")
+        await cluster.advance(5)
+        assert names["pool"].closed
+
+    passes(test, system, count=3)
