@@ -4,34 +4,29 @@ The checker shares no code with the product, and is called only when the applica
 """
 
 import math
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from typing import NamedTuple
 
-from tests.applications.history import Attempt, History, Reading, Run, Unit
+from tests.applications import causes
+from tests.applications.facts import Facts, facts_of
+from tests.applications.history import History, Reading, Unit
 from tests.applications.program import (
-    CRDTS,
     MESSAGES,
     NESTED,
     ONE_WAY,
     REQUESTS,
-    ROUTES,
-    SINGLE_WRITERS,
     STATELESS,
     TASKS,
     Application,
     Delete,
-    Place,
-    Write,
+    Read,
 )
+from tests.applications.views import disagreements
 
-SMALL_LIMIT = 3
-"""The size of the deduplication window and the most waiting routes, in an application with small limits."""
-
-_WINDOW_S = 600
-# A time that a handler records and the time that its node stores differ by less than this.
-_MARGIN_S = 2
 # A fault may end one attempt when it begins, and another when it is repaired.
 _ATTEMPTS_PER_DISRUPTION = 2
+# A read of a single-writer actor may lag by this much.
+_READ_LAG_S = 0.2
 
 
 class Violation(NamedTuple):
@@ -41,140 +36,6 @@ class Violation(NamedTuple):
 
     def __str__(self) -> str:
         return f"{self.rule}: {self.unit or 'the cluster'} {self.text}"
-
-
-class Facts:
-    """What a history proves about one copy of a call, and what its program permits.
-
-    Attributes:
-        commits: the runs whose write is known to have taken effect.
-    """
-
-    def __init__(self, application: Application, history: History, place: Place, copy: int, parent: "Facts | None"):
-        self.application = application
-        self.history = history
-        self.call = place.call
-        self.parent = parent
-        self.actor = application.actor(self.call.actor)
-        self.unit = Unit(self.call.action, copy)
-        self.runs = history.runs_of(self.unit)
-        self.returned = [run for run in self.runs if run.end == "returned"]
-        self.attempts = history.attempts_of(self.unit)
-        self.writes = Write() in self.call.steps
-        self.route: Facts | None = None
-        if self.call.by in ROUTES:
-            parent.route = self
-        actions = {each.call.action: each.call for each in application.places() if each.call.actor == self.actor.name}
-        self._neighbours = [run for run in history.runs if run.unit.action in actions]
-        self.deletions = [
-            run for run in self._neighbours if run.end == "returned" and Delete() in actions[run.unit.action].steps
-        ]
-        proven = {attempt.result for attempt in history.attempts} | {run.cause for run in history.runs}
-        proven |= history.states.get(self.actor.name, frozenset())
-        for run in reversed(self._neighbours):  # a write takes effect only with the writes that it builds on
-            if run.name in proven:
-                proven |= run.saw
-        self.commits = [run for run in self.runs if run.name in proven]
-
-    # --- what kind of call it is
-
-    @property
-    def is_task(self) -> bool:
-        """Whether it is stored, and can become a dead letter. So is the route of a projection."""
-        return self.call.by in TASKS or (self.call.by in ROUTES and self.parent.call.by == "event")
-
-    @property
-    def origin(self) -> "Facts":
-        """The call that this one continues by nested calls and routes, or else this call."""
-        return self.parent.origin if self.call.by in (*NESTED, *ROUTES) and not self.is_task else self
-
-    @property
-    def chain(self) -> list["Facts"]:
-        """This call, its route, the route of that, and so on."""
-        return [self, *(self.route.chain if self.route else ())]
-
-    @property
-    def is_repeated(self) -> bool:
-        """Whether its caller's `repeat_calls` applies to it."""
-        if self.parent is None or not self.parent.call.repeats_calls:
-            return False
-        return self.call.by in NESTED or (self.call.by in ROUTES and self.parent.actor.kind in STATELESS)
-
-    @property
-    def is_exact(self) -> bool:
-        """Whether its actor applies an id once. A CRDT state does that only for the attempts at one node."""
-        return self.actor.kind in SINGLE_WRITERS or (self.actor.kind in CRDTS and self.application.nodes == 1)
-
-    @property
-    def is_lossy(self) -> bool:
-        """guides/actors.md, "Trading consistency for availability": an acknowledged turn may be lost."""
-        return self.actor.kind in ("local", "available") and (self.application.nodes > 1 or self.history.disruptions)
-
-    # --- how often it may be applied
-
-    @property
-    def operations(self) -> int:
-        """How many different operations its caller may have requested. All attempts with one id are one operation."""
-        parent = self.parent
-        if parent is None:
-            return 1
-        if self.call.by not in (*NESTED, *ROUTES) or self.is_task:
-            is_once = parent.is_exact and parent.writes
-            return min(len(parent.returned), parent.permitted) if is_once else len(parent.returned)
-        return len(parent.runs) if self.is_repeated else min(len(parent.runs), parent.permitted)
-
-    @property
-    def permitted(self) -> int:
-        """How often it may be applied."""
-        return max(self.operations, len(self.runs)) if self._may_have_lost_its_id() else self.operations
-
-    def _may_have_lost_its_id(self) -> bool:
-        """guides/errors.md, "Idempotent retries", and reference/instance-expiry.md, "What can create it again"."""
-        if len(self.runs) < 2:
-            return False
-        first_s, last_s = self.runs[0].started_s, self.runs[-1].started_s
-        if self.origin.unit in self.history.forced:
-            return True
-        if any(run.unit != self.unit and first_s <= run.ended_s <= last_s for run in self.deletions):
-            return True
-        expires = self.actor.ttl_s and last_s - first_s > self.actor.ttl_s - _MARGIN_S
-        if self.call.by == "event" or self.origin.is_task:
-            return bool(expires) and self.actor.kind not in SINGLE_WRITERS
-        others = [run for run in self._neighbours if run.unit != self.unit and first_s <= run.ended_s <= last_s]
-        is_displaced = self.application.has_small_limits and len(others) >= SMALL_LIMIT
-        return bool(expires) or is_displaced or last_s - first_s > _WINDOW_S - _MARGIN_S
-
-    # --- what must have happened
-
-    @property
-    def is_accepted(self) -> bool:
-        """Whether stored work is known to exist."""
-        if self.parent is None:
-            return any(attempt.outcome == "ok" for attempt in self.attempts)
-        return bool(self.parent.commits or self.parent.has_succeeded) and not self.parent.is_lossy
-
-    @property
-    def has_succeeded(self) -> bool:
-        """Whether its success was reported: by a reply, or by accepted work that is no longer listed."""
-        if self.is_task or self.call.by == "event":
-            listed = Unit(self.unit.action, 0) if self.call.by == "event" else self.unit
-            return self.is_accepted and listed not in self.history.unfinished
-        if self.call.by in ROUTES:
-            return self.parent.has_succeeded
-        return self.call.by in (*REQUESTS, *NESTED) and any(attempt.outcome == "ok" for attempt in self.attempts)
-
-    def may_have_ended_since(self, run: Run) -> bool:
-        """Whether the state may have expired or been deleted since a run."""
-        has_expired = self.actor.ttl_s and self.history.now_s - run.started_s > self.actor.ttl_s - _MARGIN_S
-        return bool(has_expired) or any(each.ended_s >= run.started_s for each in self.deletions)
-
-    def runs_before(self, matches: Callable[[Attempt], bool]) -> list[Run]:
-        """Returns the runs that started before the first attempt that matches, so that other attempts caused them."""
-        until_s = next((attempt.started_s for attempt in self.attempts if matches(attempt)), math.inf)
-        return [run for run in self.runs if self.attempts and run.started_s < until_s]
-
-    def is_idle_at(self, at_s: float) -> bool:
-        return not any(run.started_s < at_s and run.ended_s > at_s - 10 for run in self._neighbours)
 
 
 def applied_once(facts: Facts) -> Iterator[str]:
@@ -207,7 +68,7 @@ def success_is_kept(facts: Facts) -> Iterator[str]:
     if not facts.returned:
         yield "counts as done, but no run of its handler has returned"
     elif facts.writes and not facts.is_lossy and not facts.may_have_ended_since(facts.returned[0]):
-        state = facts.history.states[facts.actor.name]
+        state = facts.history.states.get(facts.actor.name, ())
         if not any(run.name in state for run in facts.returned):
             yield f"has succeeded, but the state of {facts.actor.name} lacks its write"
 
@@ -287,13 +148,64 @@ def absence_delays_no_other_work(facts: Facts) -> Iterator[str]:
     if facts.parent or facts.call.by not in TASKS or facts.call.by == "ordered message" or facts.actor.is_remote:
         return
     if facts.is_accepted and (facts.actor.kind in STATELESS or not application.has_small_limits):
-        for at_s in history.absences_s:
+        for at_s in [absence.ended_s for absence in history.absences]:
             has_started = facts.runs and facts.runs[0].started_s < at_s
             if facts.attempts[0].started_s < at_s - 20 and not has_started and facts.is_idle_at(at_s):
                 yield "did not start until the host of another actor was back"
 
 
+def error_has_a_cause(facts: Facts) -> Iterator[str]:
+    """reference/grpc.md, "Error codes": a valid request succeeds, unless the application drew a reason to fail."""
+    for attempt in facts.attempts:
+        if attempt.error and not causes.explains_attempt(facts, attempt):
+            yield f"failed at {attempt.ended_s:.3f} s with {attempt.error}: {attempt.message}"
+    for run in facts.runs:
+        if run.surprise:
+            yield f"got {run.surprise} in {run.name}"
+        elif run.end == "interrupted" and not causes.explains_interruption(facts, run):
+            yield f"was interrupted in {run.name}"
+
+
+def every_call_runs(facts: Facts) -> Iterator[str]:
+    """reference/retries.md, "Nested calls": equal calls and effects of one turn are separate operations."""
+    if facts.required > 1:
+        is_provable = facts.writes and facts.is_exact and facts.runs and not facts.may_have_ended_since(facts.runs[0])
+        applied = facts.commits if is_provable else facts.returned
+        if len(applied) < facts.required:
+            yield f"was applied {len(applied)} times; at least {facts.required} expected"
+
+
+def one_way_call_arrives(facts: Facts) -> Iterator[str]:
+    """concepts/guarantees.md, "Delivery and retries". Nobody gets its error, so its loss needs a cause instead."""
+    is_lost = facts.call.by in ONE_WAY and facts.is_accepted and len(facts.runs) < facts.call.times
+    if is_lost and not causes.explains_loss(facts):
+        yield f"ran {len(facts.runs)} times; {facts.call.times} expected"
+
+
+def deleted_state_is_unseen(facts: Facts) -> Iterator[str]:
+    """reference/instance-expiry.md, "Deleting from a handler". After a fault, a former owner may still have it."""
+    proven = facts.returned if facts.has_succeeded and len(facts.returned) == 1 else facts.commits
+    for deletion in proven if Delete() in facts.call.steps else ():
+        for run in facts.neighbours[facts.neighbours.index(deletion) + 1 :]:
+            stale = run.saw & {deletion.name, *deletion.saw}
+            if stale and not causes.disruptions(facts.history, deletion.started_s, run.started_s):
+                yield f"has deleted {sorted(stale)} in {deletion.name}, but {run.name} saw that"
+
+
+def read_runs_again(facts: Facts) -> Iterator[str]:
+    """reference/retries.md, "Nested calls": a call that changed nothing runs again, also behind stateless actors."""
+    *fronts, target = facts.chain
+    if all(front.actor.kind in STATELESS for front in fronts):
+        for step in target.call.steps:
+            writes = facts.history.attempts_of(Unit(step.action, facts.unit.copy)) if isinstance(step, Read) else []
+            written_s = min((each.ended_s for each in writes if each.outcome == "ok"), default=math.inf)
+            for attempt in facts.attempts:
+                if attempt.answer is False and attempt.started_s > written_s + _READ_LAG_S:
+                    yield f"gave {attempt.caller} the answer from before the write of {step.action}"
+
+
 RULES = (
+    error_has_a_cause,
     id_is_stable,
     applied_once,
     not_applied_is_true,
@@ -305,18 +217,19 @@ RULES = (
     dies_by_its_policy,
     calls_are_repeated,
     absence_delays_no_other_work,
+    every_call_runs,
+    one_way_call_arrives,
+    deleted_state_is_unseen,
+    read_runs_again,
 )
-
-
-def facts_of(application: Application, history: History) -> dict[Unit, Facts]:
-    found: dict[Unit, Facts] = {}
-    for place in application.places():
-        for copy in range(place.work.copies):
-            parent = None if place.parent is None else found[Unit(place.parent.call.action, copy)]
-            found[Unit(place.call.action, copy)] = Facts(application, history, place, copy, parent)
-    return found
 
 
 def violations(application: Application, history: History) -> list[Violation]:
     units = facts_of(application, history).values()
-    return [Violation(rule.__name__, each.unit, text) for rule in RULES for each in units for text in rule(each)]
+    found = [
+        Violation(error_has_a_cause.__name__, None, f"failed {each.request} with {each.error}: {each.message}")
+        for each in history.failures
+        if not causes.explains(application, history, each)
+    ]
+    found += [Violation(rule.__name__, each.unit, text) for rule in RULES for each in units for text in rule(each)]
+    return found + [Violation("views_agree", None, text) for text in disagreements(application, history)]

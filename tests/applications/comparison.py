@@ -14,8 +14,8 @@ from io import BytesIO
 from pathlib import Path
 from typing import NamedTuple
 
-from tests.applications.checker import Facts, facts_of
 from tests.applications.corrections import CORRECTIONS, Correction, permitted
+from tests.applications.facts import Facts, facts_of
 from tests.applications.generator import draw
 from tests.applications.history import History, Unit
 from tests.applications.program import Application, source
@@ -73,7 +73,7 @@ def _aspects(facts: Facts, *, is_same_time: bool) -> dict[str, object]:
     # A correction in another work may move the end by hours, and with it the last expiry.
     state = history.states.get(facts.actor.name, ()) if is_same_time or not facts.actor.ttl_s else ()
     return {
-        "replies": [(each.outcome, each.error, each.result) for each in facts.attempts],
+        "replies": [(each.outcome, each.error, each.result, each.answer) for each in facts.attempts],
         "handler runs": len(facts.runs),
         "writes in the final state": [run.name for run in facts.runs if run.name in state],
         "became a dead letter": facts.unit in history.dead_letters,
@@ -97,7 +97,7 @@ def differences(application: Application, old: Release, new: Release, rules: Ite
 def compare(old: Release, new: Release, rules: Iterable[Correction], seeds: Iterable[int]) -> Iterator[str]:
     """Yields a report with a shrunk program for each seed that differs."""
     for seed in seeds:
-        application = draw(seed, {"faults", "waits", *old.missing, *new.missing})
+        application = draw(seed, {"faults", "waits", "races", *old.missing, *new.missing})
         if differences(application, old, new, rules):
             application = shrink(application, lambda each: bool(differences(each, old, new, rules)))
             found = differences(application, old, new, rules)

@@ -7,9 +7,9 @@ a handler that ran differently and, if the correction changes a reply, the calle
 from collections.abc import Callable, Iterable, Mapping
 from typing import NamedTuple
 
-from tests.applications.checker import Facts
+from tests.applications.facts import Facts
 from tests.applications.history import Unit
-from tests.applications.program import EFFECTS, NESTED, ROUTES, STATELESS, Fail
+from tests.applications.program import EFFECTS, NESTED, ROUTES, STATELESS, Fail, Read
 
 _Units = Mapping[Unit, Facts]
 
@@ -143,7 +143,8 @@ def instance_expired_under_open_work(old: Facts, new: Facts) -> bool:
 def route_behind_a_nested_call_had_no_id(old: Facts, new: Facts) -> bool:
     if old.call.by not in ROUTES or old.parent.call.by not in NESTED or len(old.runs) < 2:
         return False
-    return not old.runs[0].operation_id and any(run.operation_id for run in new.runs)
+    has_got_an_id = not old.runs[0].operation_id and any(run.operation_id for run in new.runs)
+    return has_got_an_id and not _is_read(old)
 
 
 def job_repeated_an_effect_behind_a_nested_call(old: Facts, new: Facts) -> bool:
@@ -152,10 +153,30 @@ def job_repeated_an_effect_behind_a_nested_call(old: Facts, new: Facts) -> bool:
     return old.parent not in old.parent.origin.chain
 
 
+def _is_read(facts: Facts) -> bool:
+    return any(isinstance(step, Read) for step in facts.chain[-1].call.steps)
+
+
 def _became_unknown(old: Facts, new: Facts, error: str) -> bool:
     pairs = zip(old.attempts, new.attempts, strict=False)
     changes = [(before.error, before.outcome, after.outcome) for before, after in pairs]
     return (error, "not_applied", "unknown") in changes
+
+
+# --- 0.8.0
+
+
+def read_behind_a_route_was_recorded(old: Facts, new: Facts) -> bool:
+    front = old
+    while front.call.by in ROUTES and front.parent.actor.kind in STATELESS:
+        front = front.parent
+    is_routed = front is not old and front.call.by in NESTED
+    return is_routed and not old.writes and len(new.returned) > len(old.returned) > 0
+
+
+def schedule_of_an_instance_was_refused(old: Facts, new: Facts) -> bool:
+    was_refused = any(attempt.error == "InvalidOperation" for attempt in old.attempts)
+    return old.call.by == "schedule" and old.actor.is_template and was_refused and new.is_accepted
 
 
 CORRECTIONS: Mapping[str, tuple[Correction, ...]] = {
@@ -177,6 +198,9 @@ CORRECTIONS: Mapping[str, tuple[Correction, ...]] = {
         Correction(route_behind_a_nested_call_had_no_id, "that a nested call reaches", changes_a_reply=True),
         Correction(job_repeated_an_effect_behind_a_nested_call, "behind a job's nested call"),
     ),
-    "c086c4d5": (),
+    "c086c4d5": (
+        Correction(read_behind_a_route_was_recorded, "changes nothing and returns a value", changes_a_reply=True),
+        Correction(schedule_of_an_instance_was_refused, "single-writer instances"),
+    ),
 }
 """For each release, the corrections of the release after it."""

@@ -1,20 +1,28 @@
-"""The clients and the operator of an application. `Driver` runs on a test kit, and `simulation` adds the faults."""
+"""The clients and the operator of an application. `Driver` runs on a test kit, and `simulation` adds the faults.
 
+Every failed request goes into the history, where `causes` judges it.
+"""
+
+import asyncio
 import contextlib
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from datetime import timedelta
 from typing import Any
 
 from crdtmesh.sdk import CallError, Client
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, values_pb2
+from tests.applications.facts import facts_of
 from tests.applications.handlers import ATTEMPTS_MAX, DELAY_S, SYSTEM, address, recorded, text_of, write_in
-from tests.applications.history import Attempt, History, Run, Unit
+from tests.applications.history import Attempt, Failure, History, Run, Unit
 from tests.applications.program import (
     CRDTS,
+    EVERY_NODE,
     LATE_S,
     MESSAGES,
     REQUESTS,
+    RETRIES,
     STATELESS,
+    WITH_ID,
     Actor,
     Application,
     Call,
@@ -59,7 +67,7 @@ class Driver:
     def client(self, node: str) -> Client:
         return self.world
 
-    async def wait(self, duration_s: float) -> None:
+    async def wait(self, actor: Actor, duration_s: float) -> None:
         """Lets a handler wait. A kit has no virtual time for that."""
 
     def strike(self, fault: Fault, run: Run, host: str) -> None:
@@ -77,13 +85,21 @@ class Driver:
         """Whether a handler, a client or the operator is still active."""
         return any(not run.end for run in self.history.runs)
 
+    async def observe(self) -> None:
+        """Records the states."""
+        for actor in self.application.actors:
+            if actor.kind not in STATELESS:
+                name, parent = address(actor)
+                writes = await self._insist(self.client("n1").invoke, SYSTEM, name, "read", parent=parent)
+                self.history.states[actor.name] = frozenset(writes)
+
     # --- the script
 
     async def play(self, *, is_late: bool) -> None:
         """Starts the early or the late work and operations, and waits until they have come to rest."""
         items = [*self.application.operations, *self.application.works]
         for item in sorted((each for each in items if (each.at_s >= LATE_S) == is_late), key=lambda each: each.at_s):
-            if isinstance(item, Operation) and item.kind in ("retry", "force") and not self._is_retry_needed():
+            if isinstance(item, Operation) and item.kind in RETRIES and not self._is_retry_needed():
                 continue
             await self.world.advance(max(item.at_s - self.now_s(), 0))
             await self.start(self._send_all(item) if isinstance(item, Work) else self.operate(item))
@@ -124,11 +140,7 @@ class Driver:
                     break
         history.unfinished = {_unit_of(row): row.phase for row in rows}
         history.dead_letters |= {_unit_of(row): row.reason for row in rows if row.phase == "given up"}
-        for actor in self.application.actors:
-            if actor.kind not in STATELESS:
-                name, parent = address(actor)
-                writes = await self._insist(self.client("n1").invoke, SYSTEM, name, "read", parent=parent)
-                history.states[actor.name] = frozenset(writes)
+        await self.observe()
         history.now_s = self.now_s()
 
     async def _rows(self) -> list[Any]:
@@ -140,10 +152,19 @@ class Driver:
     def _due_s(self, rows: Iterable[Any]) -> list[float]:
         return [row.at_ms / 1_000 - self._start.timestamp() for row in rows if row.phase != "given up"]
 
+    @contextlib.contextmanager
+    def _recording_failure(self, request: str, actor: str = "") -> Iterator[None]:
+        started_s = self.now_s()
+        try:
+            yield
+        except CallError as error:
+            failure = Failure(request, actor, started_s, self.now_s(), type(error).__name__, str(error))
+            self.history.failures.append(failure)
+
     async def _insist(self, request: Any, *arguments: Any, **options: Any) -> Any:
         """Repeats a request until it succeeds, as an operator would during a fault."""
         for _ in range(60):
-            with contextlib.suppress(CallError):
+            with self._recording_failure(request.__name__):
                 return await request(*arguments, **options)
             await self.world.advance(2)
         return await request(*arguments, **options)
@@ -157,30 +178,45 @@ class Driver:
             return
         letters = [row for row in await self._rows() if row.phase == "given up"]
         options = {"force": True} if operation.kind == "force" else {}
+        facts = facts_of(self.application, self.history)
         for row in letters:
             self.history.dead_letters[_unit_of(row)] = row.reason
+            if operation.kind == "retry" and facts[_unit_of(row)].has_two_outcomes:
+                continue  # an open fault: `dead_letter_of_finished_work_is_not_applied_again` in `regressions`
             if options:
                 self.history.forced.add(_unit_of(row))
-            with contextlib.suppress(CallError):
+            with self._recording_failure("retry_calls"):
                 await client.retry_calls(row.id, **options)
 
     # --- the clients
 
     async def _send_all(self, work: Work) -> None:
+        call = work.call
+        requests = []
         for copy in range(work.copies):
-            await self._send(work, Unit(work.call.action, copy))
+            node = self.nodes[copy % len(self.nodes)] if work.node == EVERY_NODE else work.node
+            requests.append((copy, node))
+            if work.sending == "twice":
+                requests.append((copy, self._retry_node(call, node)))
+        if work.sending == "in turn":
+            for copy, node in requests:
+                await self._send(call, copy, node)
+        else:
+            await asyncio.gather(*[self._send(call, copy, node) for copy, node in requests])
 
-    async def _send(self, work: Work, unit: Unit) -> None:
-        """Makes a call. With an operation id it is retried, at the next node unless its state is a CRDT."""
-        call, node = work.call, work.node
+    async def _send(self, call: Call, copy: int, node: str) -> None:
+        """Makes a call, and retries it if it has an operation id."""
         for _ in range(ATTEMPTS_MAX):
-            with contextlib.suppress(CallError), recorded(self, unit) as attempt:
+            with contextlib.suppress(CallError), recorded(self, Unit(call.action, copy)) as attempt:
                 await self._attempt(self.client(node), call, attempt)
-            if attempt.outcome == "ok" or call.by not in ("client with id", "contract"):
+            if attempt.outcome == "ok" or call.by not in WITH_ID:
                 return
-            if self.application.actor(call.actor).kind not in CRDTS:
-                node = self.nodes[self.nodes.index(node) - 1]
+            node = self._retry_node(call, node)
             await self.world.advance(1)
+
+    def _retry_node(self, call: Call, node: str) -> str:
+        """Returns the next node, or the same one for a CRDT state."""
+        return node if self.application.actor(call.actor).kind in CRDTS else self.nodes[self.nodes.index(node) - 1]
 
     async def _attempt(self, client: Client, call: Call, attempt: Attempt) -> None:
         name, parent = address(self.application.actor(call.actor))

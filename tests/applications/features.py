@@ -6,18 +6,22 @@ from collections.abc import Collection
 from tests.applications.generator import CATCHES, FAILURES, OPERATIONS
 from tests.applications.program import (
     EFFECTS,
+    EVERY_NODE,
     FAULTS,
     KINDS,
     NESTED,
     ORIGINS,
     ROUTES,
+    SENDINGS,
     Actor,
     Application,
     Call,
     Delete,
     Fail,
     Fault,
+    Read,
     Wait,
+    Work,
     Write,
 )
 
@@ -32,7 +36,8 @@ FEATURES = frozenset(
         *[f"catch: {catch}" for catch in CATCHES],
         *[f"operator: {kind}" for kind in OPERATIONS],
         *["event", "instance", "ttl", "remote", "write", "delete", "wait", "policy", "repeat_calls", "timeout"],
-        *["small limits", "three nodes"],
+        *["small limits", "three nodes", "read", "equal calls", "every node"],
+        *SENDINGS,
     }
 )
 
@@ -42,29 +47,35 @@ _ONLY_AT_THE_ROOT = frozenset(ORIGINS) - frozenset(EFFECTS)
 
 def all_pairs() -> set[tuple[str, str]]:
     """Returns the pairs of features that one work can combine."""
-    return {pair for pair in itertools.combinations(sorted(FEATURES), 2) if not set(pair) <= _ONLY_AT_THE_ROOT}
+    pairs = itertools.combinations(sorted(FEATURES), 2)
+    return {pair for pair in pairs if not (set(pair) <= _ONLY_AT_THE_ROOT or set(pair) <= set(SENDINGS))}
 
 
 def pairs_of(application: Application, ran: Collection[str]) -> set[tuple[str, str]]:
     """Returns the pairs of features that met in one work. Only the actions in `ran` count."""
     shared = {f"operator: {operation.kind}" for operation in application.operations}
     shared |= _named({"small limits": application.has_small_limits, "three nodes": application.nodes > 1})
-    features = {work.call.action: set(shared) for work in application.works}
+    features = {work.call.action: shared | _sending_of(work) for work in application.works}
     for call, _, work in application.places():
         if call.action in ran:
             features[work.call.action] |= _features_of(call, application.actor(call.actor))
     return {pair for found in features.values() for pair in itertools.combinations(sorted(found), 2)}
 
 
+def _sending_of(work: Work) -> set[str]:
+    return {work.sending} | _named({"every node": work.node == EVERY_NODE})
+
+
 def _features_of(call: Call, actor: Actor) -> set[str]:
     features = {call.by, actor.kind, f"catch: {call.catch}"}
     features |= _named({"instance": actor.is_template, "ttl": actor.ttl_s, "remote": actor.is_remote})
     features |= _named({"policy": call.policy, "repeat_calls": call.repeats_calls, "timeout": call.timeout_s})
+    features |= _named({"equal calls": call.times > 1})
     for step in call.steps:
         match step:
             case Fail(how=name) | Fault(kind=name):
                 features.add(name)
-            case Write() | Delete() | Wait():
+            case Write() | Read() | Delete() | Wait():
                 features.add(type(step).__name__.lower())
     return features & FEATURES
 

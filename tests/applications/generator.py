@@ -1,24 +1,29 @@
 """Draws an application from a seed.
 
 Each seed has only a few kinds of actor, failure and fault, so that one does not hide another (swarm testing). Most
-seeds have one node, which costs an eighth of three.
+seeds have one node, which costs an eighth of three. A fifth have a partition, with clients on both sides.
 """
 
 import itertools
 import random
 from collections.abc import Collection
+from dataclasses import replace
 
 from tests.applications.program import (
     CRDTS,
     EFFECTS,
+    EVERY_NODE,
     EXPIRING,
     FAULTS,
     KINDS,
     LATE_S,
+    MESSAGES,
     NESTED,
     ORIGINS,
     ROUTES,
     STATELESS,
+    TASKS,
+    WITH_ID,
     Actor,
     Application,
     Call,
@@ -27,6 +32,7 @@ from tests.applications.program import (
     Fault,
     Operation,
     Policy,
+    Read,
     Wait,
     Work,
     Write,
@@ -36,7 +42,7 @@ from tests.applications.program import (
 
 FAILURES = ("error", "refusal", "status", "retry in 2s", "retry in 1h")
 CATCHES = ("ignore", "retry", "compensate")
-OPERATIONS = ("pause", "restart", "release", "absence", "retry", "force")
+OPERATIONS = ("pause", "restart", "release", "absence", "partition", "retry", "force")
 
 CROWD = 4
 """So many copies of a work overflow the small limits."""
@@ -49,7 +55,7 @@ _FAULTS_MAX = 3
 
 
 def draw(seed: int, without: Collection[str] = ()) -> Application:
-    """Returns the application of a seed. `without` may have "faults", "waits" and the features that a release lacks."""
+    """Returns the application of a seed. `without` may have "faults", "waits", "races" and what a release lacks."""
     return _Generator(seed, without).application()
 
 
@@ -61,15 +67,19 @@ class _Generator:
         self._without = without
         self._numbers = itertools.count(1)
         is_calm = "faults" in without
-        self._nodes = 1 if is_calm or self._chance(0.75) else 3
+        self._has_partition = not is_calm and self._chance(0.2)
+        self._nodes = 3 if self._has_partition or (not is_calm and self._chance(0.15)) else 1
         self._has_small_limits = not is_calm and self._chance(0.35)
-        self._faults_left = 0 if is_calm or self._chance(0.5 if self._nodes == 1 else 0.1) else _FAULTS_MAX
+        is_spared = self._chance(0.5 if self._nodes == 1 or self._has_partition else 0.1)
+        self._faults_left = 0 if is_calm or is_spared else _FAULTS_MAX
         self._failures = self._some([*FAILURES, "error", "retry in 1h"], 4)
         self._faults = self._some([each for each in FAULTS if self._nodes > 1 or each != "partition"], 2)
         self._actors = self._draw_actors()
 
     def application(self) -> Application:
         works = tuple(self._work() for _ in range(self._rng.randint(6, 9)))
+        if self._chance(0.3):
+            works += (self._poll(),)
         return Application(self._actors, works, self._operations(), self._nodes, self._has_small_limits, self._seed)
 
     def _chance(self, probability: float) -> bool:
@@ -104,7 +114,30 @@ class _Generator:
         call = self._call(ORIGINS, None, 1)
         at_s = self._rng.choice([0, 0, 0, 0.01, 1, 3, 3, 12, LATE_S])
         copies = self._rng.choice([1, CROWD] if self._has_small_limits else [1, 1, 1, 2])
-        return Work(call, at_s, copies, self._node())
+        node = self._node()
+        if self._nodes > 1 and self._chance(0.5 if self._has_partition else 0.1):
+            return Work(call, at_s, max(copies, self._nodes), EVERY_NODE, "together")
+        if "races" not in self._without and self._chance(0.6 if Delete() in call.steps else 0.2):
+            sending = "twice" if call.by in WITH_ID and self._chance(0.5) else "together"
+            return Work(call, at_s, max(copies, 2), node, sending)
+        return Work(call, at_s, copies, node)
+
+    def _poll(self) -> Work:
+        """Returns work that reads `z`, changes the answer, fails, and reads again. Other actors may route the read."""
+        *others, last = self._actors
+        caller = self._rng.choice(others[:2])
+        write = Call("nested", last.name, self._action(last), (Write(),))
+        read = Call(self._rng.choice(NESTED), last.name, self._action(last), (Read(write.action),))
+        for front in reversed(others):
+            if may_call("nested", caller, front) and self._chance(0.8 if front.kind in STATELESS else 0.2):
+                route = replace(read, by=self._rng.choice(ROUTES))
+                read = Call(read.by, front.name, self._action(front), (route,))
+        by = self._rng.choice([each for each in (*WITH_ID, *TASKS) if may_call(each, None, caller)])
+        steps = (read, write, Fail(self._rng.choice(["error", "retry in 2s"])))
+        return Work(Call(by, caller.name, self._action(caller), steps, Policy()), node=self._node())
+
+    def _action(self, actor: Actor) -> str:
+        return f"{actor.name}{next(self._numbers)}"
 
     def _call(self, ways: Collection[str], caller: Actor | None, depth: int) -> Call | None:
         """Returns a call in one of these ways, or None if no actor can be called so."""
@@ -113,7 +146,7 @@ class _Generator:
             return None
         weights = [_WEIGHTS.get(by, 1) * (0.2 if depth == 1 and actor.name == "z" else 1) for by, actor in choices]
         ((by, actor),) = self._rng.choices(choices, weights)
-        action = f"{actor.name}{next(self._numbers)}"
+        action = self._action(actor)
         policy = None
         if by != "event" and self._chance(0.6 if depth == 1 else 0.3):
             policy = Policy(self._rng.choice([2, 3, 30, 30]), repeat_calls=self._chance(0.25))
@@ -128,12 +161,16 @@ class _Generator:
         if self._faults_left and self._chance(0.1 if depth == 1 else 0.25):
             steps.append(self._fault())
         calls = [] if depth == _DEPTH_MAX else self._calls(actor, depth)
-        steps += [call for call in calls if call.by not in ROUTES]
+        steps += [self._maybe_twice(call) for call in calls if call.by not in ROUTES]
         self._rng.shuffle(steps)
         if self._chance(0.45):  # mostly after the other steps, which the retry then has to deduplicate
             position = len(steps) if self._chance(0.7) else self._rng.randint(0, len(steps))
             steps.insert(position, Fail(self._rng.choice(self._failures), self._rng.choice([1, 1, 2, 3])))
         return (*[step for step in steps if may_take(step, actor)], *[call for call in calls if call.by in ROUTES])
+
+    def _maybe_twice(self, call: Call) -> Call:
+        is_twice = self._chance(0.15) and call.by not in MESSAGES  # a turn has only one broadcast
+        return replace(call, times=2) if is_twice else call
 
     def _calls(self, actor: Actor, depth: int) -> list[Call]:
         calls = []
@@ -165,6 +202,9 @@ class _Generator:
         operations = []
         if self._chance(0.15):
             operations.append(Operation("pause", 0, self._rng.choice(self._actors).name))
+        if self._has_partition:  # it begins while writes are in flight, or just before further calls
+            at_s = self._rng.choice([0, 0.03, 0.06, 0.9, 1.01, 2.9, 3.01])
+            operations.append(Operation("partition", at_s, self._node(), self._rng.choice([4, 15, 15])))
         if "faults" not in self._without:
             moments_s = [0.02, 1, 4, LATE_S]
             if self._chance(0.12):

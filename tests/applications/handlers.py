@@ -38,6 +38,7 @@ from tests.applications.program import (
     Fail,
     Fault,
     Place,
+    Read,
     Wait,
     Write,
 )
@@ -46,6 +47,9 @@ SYSTEM = "generated"
 DELAY_S = 2
 ATTEMPTS_MAX = 4
 """How often a client or a handler tries one call."""
+
+# The note on an exception that a step has planned, or that is judged as the error of an `Attempt`.
+_ACCOUNTED = "accounted for"
 
 _OPTIONS: dict[str, dict[str, Any]] = {
     "stateless": {},
@@ -78,7 +82,7 @@ class Stage(Protocol):
     history: History
 
     def now_s(self) -> float: ...
-    async def wait(self, duration_s: float) -> None: ...
+    async def wait(self, actor: Actor, duration_s: float) -> None: ...
     def strike(self, fault: Fault, run: Run, host: str) -> None: ...
     def wrote(self, actor: Actor, node: str) -> None: ...
 
@@ -98,7 +102,11 @@ def recorded(stage: Stage, unit: Unit, caller: str = "") -> Iterator[Attempt]:
     except Exception as error:
         attempt.outcome = error.outcome if isinstance(error, CallError) else "unknown"
         attempt.error = type(error).__name__
+        attempt.message = str(error)
+        error.add_note(_ACCOUNTED)
         raise
+    finally:
+        attempt.ended_s = stage.now_s()
     if not attempt.error:
         attempt.outcome = "ok"
 
@@ -188,6 +196,8 @@ class _Handler:
         except BaseException as error:
             run.end = _end_by(error)
             run.raised_unknown = isinstance(error, CallError) and error.outcome == "unknown"
+            if isinstance(error, Exception) and _ACCOUNTED not in getattr(error, "__notes__", ()):
+                run.surprise = repr(error)
             raise
         finally:
             run.ended_s = stage.now_s()
@@ -202,19 +212,25 @@ class _Handler:
             match step:
                 case Write():
                     self._write(ctx, run.name)
+                case Read():
+                    return any(name.startswith(f"{Unit(step.action, run.unit.copy)}#") for name in run.saw)
                 case Delete():
                     ctx.delete()
                 case Wait() if is_first:
-                    await self._stage.wait(step.duration_s)
+                    await self._stage.wait(self._actor, step.duration_s)
                 case Fault() if is_first:
                     self._stage.strike(step, run, self._host)
-                    await self._stage.wait(0.002)
+                    await self._stage.wait(self._actor, 0.002)
                 case Fail() if run.unit.copy == 0 and number <= step.times:
-                    raise _error_of(step)
+                    error = _error_of(step)
+                    error.add_note(_ACCOUNTED)
+                    raise error
                 case Call() if step.by in NESTED:
-                    await self._call_and_catch(ctx, run, step)
+                    for _ in range(step.times):
+                        await self._call_and_catch(ctx, run, step)
                 case Call():
-                    self._request(ctx, step, result)
+                    for _ in range(step.times):
+                        self._request(ctx, step, result)
         return result
 
     def _write(self, ctx: Context, name: str) -> None:
@@ -255,8 +271,8 @@ class _Handler:
 
     async def _retry(self, ctx: Context, run: Run, call: Call) -> bool:
         for _ in range(ATTEMPTS_MAX - 1):
-            await self._stage.wait(1)
-            with contextlib.suppress(CallError):
+            await self._stage.wait(self._actor, 1)
+            with contextlib.suppress(CallError):  # it is in the history
                 await self._nested(ctx, run, call)
                 return True
         return False
@@ -266,7 +282,9 @@ class _Handler:
         operation_id = call.action if call.by == "named" else ""
         proxy = ctx.actor(SYSTEM, name, parent=parent, timeout=call.timeout_s or None, operation_id=operation_id)
         with recorded(self._stage, Unit(call.action, run.unit.copy), run.name) as attempt:
-            attempt.result = write_in(await getattr(proxy, call.action)(str(run.unit.copy)))
+            reply = await getattr(proxy, call.action)(str(run.unit.copy))
+            attempt.result = write_in(reply)
+            attempt.answer = reply if isinstance(reply, bool) else None
 
 
 def _error_of(step: Fail) -> Exception:

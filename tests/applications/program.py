@@ -24,6 +24,7 @@ EXPIRING = (*CRDTS, "single", "local", "available")
 
 REQUESTS = ("client", "client with id", "contract")
 """A client waits for the reply. With an operation id it retries, and "contract" also marks a user's gRPC service."""
+WITH_ID = ("client with id", "contract")
 ONE_WAY = ("one-way", "plain message")
 MESSAGES = ("plain message", "message", "ordered message")
 TASKS = ("durable", "delayed", "job", "message", "ordered message", "schedule")
@@ -33,6 +34,12 @@ ORIGINS = (*REQUESTS, *ONE_WAY, *TASKS)
 EFFECTS = (*ONE_WAY, "durable", "delayed", "job", "message", "ordered message", "event")
 
 FAULTS = ("crash host", "crash node", "stop node", "freeze node", "partition", "disconnect")
+
+RETRIES = ("retry", "force", "blind retry")
+"""Of dead letters. "retry" leaves out those whose work has succeeded on the other side of a partition."""
+
+SENDINGS = ("in turn", "together", "twice")
+EVERY_NODE = "*"
 
 LATE_S = 7_200
 """Work and operations from this time on start only when all earlier work has come to rest."""
@@ -52,6 +59,13 @@ class Actor:
 @dataclass(frozen=True)
 class Write:
     """Adds the name of this run to the state."""
+
+
+@dataclass(frozen=True)
+class Read:
+    """Returns whether the state has a write of this action, for the same copy."""
+
+    action: str
 
 
 @dataclass(frozen=True)
@@ -103,16 +117,18 @@ class Call:
         by: how the call is made.
         catch: what the handler does if this nested call fails: "ignore" it, "retry" after `unknown`, or "compensate"
             by the nested call `undo` and raise again. By default the error is not caught.
+        times: how many equal calls the handler makes in one turn. Each is an operation of its own.
     """
 
     by: str
     actor: str
     action: str
-    steps: tuple[Write | Delete | Wait | Fail | Fault | Call, ...] = ()
+    steps: tuple[Write | Read | Delete | Wait | Fail | Fault | Call, ...] = ()
     policy: Policy | None = None
     timeout_s: int = 0
     catch: str = ""
     undo: Call | None = None
+    times: int = 1
 
     @property
     def calls(self) -> list[Call]:
@@ -131,12 +147,19 @@ class Call:
 
 @dataclass(frozen=True)
 class Work:
-    """A client makes a call, once for each copy. The number of the copy is the argument."""
+    """A client makes a call, once for each copy. The number of the copy is the argument.
+
+    Attributes:
+        node: where the client calls. With `EVERY_NODE`, each copy goes to the next node.
+        sending: the copies are sent "in turn", or "together". With "twice" they are sent together, and each as a double
+            click: two requests with one operation id.
+    """
 
     call: Call
     at_s: float = 0
     copies: int = 1
     node: str = "n1"
+    sending: str = "in turn"
 
 
 @dataclass(frozen=True)
@@ -144,12 +167,13 @@ class Operation:
     """An operator's action.
 
     The kinds are "pause" of an actor, "restart" of a node, a rolling "release" of all hosts, an "absence" of the remote
-    actors' host, and "retry" or "force" of all dead letters.
+    actors' host, and the `RETRIES`. A "partition" isolates a node for `duration_s`.
     """
 
     kind: str
     at_s: float = 0
     target: str = ""
+    duration_s: int = 15
 
 
 class Place(NamedTuple):
@@ -200,14 +224,14 @@ def may_call(by: str, caller: Actor | None, target: Actor) -> bool:
         return not target.is_template
     if by == "job":
         return target.kind in STATELESS
-    return by not in ("client with id", "contract") or target.kind not in STATELESS
+    return by not in WITH_ID or target.kind not in STATELESS
 
 
 def may_take(step: object, actor: Actor) -> bool:
     """Whether an actor's handler can have a step that is no call."""
     if isinstance(step, Delete):
         return actor.kind == "single" and actor.is_template
-    return not isinstance(step, Write) or actor.kind not in STATELESS
+    return not isinstance(step, Write | Read) or actor.kind not in STATELESS
 
 
 def is_valid(application: Application) -> bool:
@@ -219,6 +243,8 @@ def is_valid(application: Application) -> bool:
     for actor in application.actors:
         if actor.ttl_s and not (actor.is_template and actor.kind in EXPIRING):
             return False
+    if any(work.sending == "twice" and work.call.by not in WITH_ID for work in application.works):
+        return False
     for call, parent, _ in places:
         actor = application.actor(call.actor)
         caller = None if parent is None else application.actor(parent.call.actor)

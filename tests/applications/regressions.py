@@ -2,7 +2,21 @@
 
 from typing import NamedTuple
 
-from tests.applications.program import Actor, Application, Call, Fail, Fault, Operation, Policy, Wait, Work, Write
+from tests.applications.program import (
+    EVERY_NODE,
+    Actor,
+    Application,
+    Call,
+    Delete,
+    Fail,
+    Fault,
+    Operation,
+    Policy,
+    Read,
+    Wait,
+    Work,
+    Write,
+)
 
 
 class Regression(NamedTuple):
@@ -30,6 +44,15 @@ DEAD_LETTER_REPEATS_ITS_CALLS = _one_work(
 
 TARGET_OF_A_ROUTE_REPEATS_ITS_CALLS = _one_work(
     Call("job", "a", "a1", (Call("forward", "b", "b1", (_WRITE_AT_Z, Fail()), Policy(repeat_calls=True)),), Policy()),
+    Actor("a", "stateless"),
+    Actor("b", "stateless"),
+    Actor("z"),
+)
+
+_READ_AT_Z = Call("forward", "z", "z2", (Read("z1"),))
+
+READ_BEHIND_A_ROUTE = _one_work(
+    Call("job", "a", "a1", (Call("nested", "b", "b1", (_READ_AT_Z,)), _WRITE_AT_Z, Fail("retry in 2s"))),
     Actor("a", "stateless"),
     Actor("b", "stateless"),
     Actor("z"),
@@ -151,4 +174,61 @@ REGRESSIONS = (
         "applied_once",
         _late_attempt("nested", Operation("restart", at_s=18, target="n3")),
     ),
+    Regression(
+        "retry_is_not_invalid_while_the_target_of_its_route_is_away",
+        "error_has_a_cause",
+        Application(
+            (Actor("c"), Actor("z", is_remote=True)),
+            (Work(Call("client with id", "c", "c1", (Write(), Call("pipe", "z", "z1", (Write(),)))), at_s=3),),
+            (Operation("absence"),),
+            nodes=3,
+        ),
+    ),
+    # Both sides remove the task, so only a record of finished work could show that the dead letter is obsolete.
+    Regression(
+        "dead_letter_of_finished_work_is_not_applied_again",
+        "applied_once",
+        Application(
+            (Actor("a", "stateless"), Actor("z", is_remote=True)),
+            (
+                Work(Call("delayed", "a", "a1", (_WRITE_AT_Z,))),
+                Work(
+                    Call("durable", "a", "a2", (Call("nested", "z", "z2", (Write(),)),)), at_s=10, copies=4, node="n2"
+                ),
+            ),
+            (Operation("partition", at_s=1, target="n1"), Operation("blind retry", at_s=7_220)),
+            nodes=3,
+            has_small_limits=True,
+        ),
+        is_open=True,
+    ),
+    Regression(
+        "single_writer_instance_accepts_a_schedule",
+        "error_has_a_cause",
+        _one_work(Call("schedule", "a", "a1", (Write(),)), Actor("a", is_template=True)),
+    ),
+    Regression(
+        "call_behind_a_deletion_does_not_start",
+        "deleted_state_is_unseen",
+        Application(
+            (Actor("a", is_template=True),),
+            (
+                Work(Call("client", "a", "a1", (Write(),))),
+                Work(Call("client", "a", "a2", (Wait(0.05), Delete())), at_s=1, copies=2, sending="together"),
+            ),
+        ),
+    ),
+    Regression(
+        "state_is_one_entry_after_a_failover",
+        "error_has_a_cause",
+        Application(
+            (Actor("z"),),
+            (
+                Work(Call("client", "z", "z1", (Fault("partition", 15), Write()))),
+                Work(Call("client", "z", "z2", (Write(),)), at_s=8, copies=3, node=EVERY_NODE, sending="together"),
+            ),
+            nodes=3,
+        ),
+    ),
+    Regression("read_behind_a_route_runs_again", "read_runs_again", READ_BEHIND_A_ROUTE),
 )

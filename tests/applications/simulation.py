@@ -6,6 +6,7 @@ The hosts are programs of the cluster, so that each knows its node and the remot
 import asyncio
 import contextlib
 import contextvars
+import itertools
 import traceback
 from collections.abc import Coroutine, Iterator
 from typing import Any, NamedTuple
@@ -14,16 +15,18 @@ from unittest import mock
 from crdtmesh.replication.state import operation_ids
 from crdtmesh.runtime.state import state_lineage
 from crdtmesh.runtime.turns import waiting_routes
-from crdtmesh.sdk import CallError, Client, System, action
+from crdtmesh.sdk import Client, System, action
 from crdtmesh.sdk.host.host import Host
 from crdtmesh.testing.cluster import simulation
 from crdtmesh.testing.cluster.runs import play, simulating
-from tests.applications.checker import SMALL_LIMIT, Violation, success_is_kept, violations
+from tests.applications.checker import Violation, success_is_kept, violations
 from tests.applications.driver import Driver
+from tests.applications.facts import SMALL_LIMIT
 from tests.applications.handlers import SYSTEM, address, system_of
-from tests.applications.history import History, Reading, Run
+from tests.applications.history import History, Period, Reading, Run
 from tests.applications.program import Actor, Application, Fault, Operation
 from tests.applications.shrinker import shrink
+from tests.applications.views import disagreements, view_of
 
 ABSENCE_S = 40
 _REMOTE = "remote"
@@ -34,6 +37,11 @@ _CALM_NS = 4 * 10**9
 
 # Work that no node lists, such as the outbox call of an actor whose node has failed, gets this long to appear.
 _PATIENCE_S = 90
+
+# Views that disagree are taken again, because an expired instance stays listed for two seconds. After a fault, each of
+# its removal's steps may wait ten seconds for another attempt.
+_SURVEYS_MAX = 10
+_SURVEY_PAUSE_S = 3
 
 
 class Verdict(NamedTuple):
@@ -115,8 +123,29 @@ class _ClusterDriver(Driver):
     def client(self, node: str) -> Client:
         return self._clients[node]
 
-    async def wait(self, duration_s: float) -> None:
+    async def wait(self, actor: Actor, duration_s: float) -> None:
+        self.history.waits.append(Period("wait", actor.name, self.now_s(), self.now_s() + duration_s))
         await asyncio.sleep(duration_s)
+
+    async def observe(self) -> None:
+        application, history = self.application, self.history
+        for _ in range(_SURVEYS_MAX):
+            history.views = []
+            for actor, node in itertools.product(application.actors, self.nodes):
+                with self._recording_failure(f"reading {actor.name} at {node}", actor.name):
+                    history.views.append(await view_of(self.client(node), actor, node))
+            is_whole = len(history.views) == len(application.actors) * len(self.nodes)
+            if is_whole and not any(disagreements(application, history)):
+                break
+            await asyncio.sleep(_SURVEY_PAUSE_S)
+        history.states = {view.actor: view.handled or frozenset() for view in history.views}
+
+    @contextlib.contextmanager
+    def _period(self, periods: list[Period], kind: str, target: str) -> Iterator[None]:
+        period = Period(kind, target, self.now_s())
+        periods.append(period)
+        yield
+        period.ended_s = self.now_s()
 
     async def start(self, action: Coroutine[Any, Any, None]) -> None:
         self._tasks.append(asyncio.create_task(action))
@@ -143,7 +172,7 @@ class _ClusterDriver(Driver):
     async def _read(self, actor: Actor, node: str) -> None:
         await asyncio.sleep(0.5)
         name, parent = address(actor)
-        with contextlib.suppress(CallError):
+        with self._recording_failure(f"state.get of {actor.name} at {node}"):
             if (entry := await self.client(node).state.get(SYSTEM, name, parent=parent)) is not None:
                 self.history.readings.append(Reading(actor.name, frozenset(entry.value or ())))
 
@@ -189,17 +218,19 @@ class _ClusterDriver(Driver):
         match operation.kind:
             case "restart":
                 await self._disrupt(Fault("stop node", 3), operation.target, "")
+            case "partition":
+                await self._disrupt(Fault("partition", operation.duration_s), operation.target, "")
             case "release":
                 for name in self._host_nodes:
-                    self.history.disruptions.append((self.now_s(), f"release of {name}"))
-                    await self._stop_host(name)
-                    await self._start_host(name)
+                    with self._period(self.history.disruptions, "release", name):
+                        await self._stop_host(name)
+                        await self._start_host(name)
             case "absence" if _REMOTE in self._host_nodes:
-                await self._stop_host(_REMOTE)
-                await asyncio.sleep(ABSENCE_S)
-                self.history.absences_s.append(self.now_s())
+                with self._period(self.history.absences, "absence", _REMOTE):
+                    await self._stop_host(_REMOTE)
+                    await asyncio.sleep(ABSENCE_S)
                 await self._start_host(_REMOTE)
-            case "pause" | "retry" | "force":
+            case "pause" | "retry" | "blind retry" | "force":
                 await super().operate(operation)
 
     def strike(self, fault: Fault, run: Run, host: str) -> None:
@@ -208,11 +239,14 @@ class _ClusterDriver(Driver):
         self._from_handler(self._disrupt, fault, fault.node or run.node, host)
 
     async def _disrupt(self, fault: Fault, node: str, host: str) -> None:
-        cluster = self.world
         if node not in self.nodes:
             return
         await asyncio.sleep(fault.delay_ms / 1_000)
-        self.history.disruptions.append((self.now_s(), f"{fault.kind} at {node} for {fault.duration_s} s"))
+        with self._period(self.history.disruptions, fault.kind, node):
+            await self._break_and_repair(fault, node, host)
+
+    async def _break_and_repair(self, fault: Fault, node: str, host: str) -> None:
+        cluster = self.world
         hosts = [name for name, at in self._host_nodes.items() if at == node and name in self._hosts]
         crashed = {"crash host": {host}, "crash node": set(hosts)}.get(fault.kind, set())
         crashed = [name for name in hosts if name in crashed and not self._hosts[name].ended.done()]

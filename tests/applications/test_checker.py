@@ -8,7 +8,7 @@ from tests.applications import program
 from tests.applications.checker import violations
 from tests.applications.features import FEATURES, pairs_of
 from tests.applications.generator import draw
-from tests.applications.history import Attempt, History, Run, Unit
+from tests.applications.history import Attempt, Failure, History, Period, Run, Unit, View
 from tests.applications.program import Actor, Application, Call, Fail, Policy, Work, Write, is_valid, source
 from tests.applications.shrinker import shrink
 
@@ -71,7 +71,54 @@ def test_task_dies_only_after_its_attempts_or_a_refusal(ends, expected):
 
 @pytest.mark.parametrize(("by", "expected"), [("message", ["absence_delays_no_other_work"]), ("ordered message", [])])
 def test_only_ordered_work_may_wait_for_an_absent_host(by, expected):
-    assert expected == violated(by, run_of(1, at_s=41), state=["a1.0#1"], absences_s=[40])
+    assert expected == violated(by, run_of(1, at_s=41), state=["a1.0#1"], absences=[Period("absence", "remote", 0, 40)])
+
+
+@pytest.mark.parametrize(
+    ("error", "at_s", "expected"),
+    [
+        ("PeerLost", 12, []),
+        ("PeerLost", 5, ["error_has_a_cause"]),
+        ("PeerLost", 60, ["error_has_a_cause"]),
+        ("InvalidOperation", 12, ["error_has_a_cause"]),
+    ],
+)
+def test_fault_explains_only_its_own_errors_at_its_time(error, at_s, expected):
+    partition = [Period("partition", "n1", 10, 14)]
+    of_a_client = Attempt(UNIT, "", at_s, error=error, ended_s=at_s)
+    of_the_operator = Failure("kept_calls", "", at_s, at_s, error, "")
+
+    assert expected == violated("client", attempts=[of_a_client], disruptions=partition)
+    assert expected == violated("client", attempts=[], failures=[of_the_operator], disruptions=partition)
+
+
+def test_one_way_call_may_be_lost_only_in_a_fault():
+    assert ["one_way_call_arrives"] == violated("one-way")
+    assert [] == violated("one-way", disruptions=[Period("crash host", "n1", 0, 1)])
+
+
+@pytest.mark.parametrize("wrong", [{"got": set()}, {"listed": []}, {"listed": [{"x"}, {"x"}]}, {"instances": []}])
+def test_each_view_must_show_what_handlers_see(wrong):
+    view = View("a", "n1", {"x"}, {"x"}, [{"x"}], ["a-instance"])
+
+    assert [] == violated("client", attempts=[], views=[view])
+    assert ["views_agree"] == violated("client", attempts=[], views=[view._replace(**wrong)])
+
+
+@pytest.mark.parametrize(("count", "expected"), [(1, ["every_call_runs"]), (2, []), (3, ["applied_once"])])
+def test_two_equal_effects_are_applied_exactly_twice(count, expected):
+    effect = Call("durable", "a", "a2", (Write(),), times=2)
+    application = Application((Actor("a"),), (Work(Call("client", "a", "a1", (effect,))),))
+    runs = [run_of(number, unit=Unit("a2", 0)) for number in range(count)]
+    history = History([run_of(1), *runs], [Attempt(UNIT, "", 0, "ok")], 100, {"a": {run.name for run in runs}})
+
+    assert expected == [violation.rule for violation in violations(application, history)]
+
+
+def test_a_fifth_of_the_seeds_have_a_partition():
+    kinds = [operation.kind for seed in range(500) for operation in draw(seed).operations]
+
+    assert 80 <= kinds.count("partition") <= 120
 
 
 def test_seeds_draw_right_programs_with_every_feature():

@@ -1,0 +1,116 @@
+"""Finds the cause of an error among what the seed drew: a failing step, a wait, a fault, a deletion or an expiry.
+
+A cause explains only the errors that it can lead to, and only at its time.
+"""
+
+from collections.abc import Iterable
+
+from tests.applications.facts import SMALL_LIMIT, Facts
+from tests.applications.history import Attempt, Failure, History, Run
+from tests.applications.program import SINGLE_WRITERS, Application
+
+# After a repair, the nodes need this long to link again and to agree on the owners of the actors.
+_AFTERMATH_S = 5
+# A turn's result reaches the calls behind it within this time.
+_COMMIT_S = 1
+
+_OF_A_HOST = {"HostLost", "NoHost", "PeerLost", "CallTimeout"}
+_OF_A_LINK = {"NoHost", "PeerLost", "CallTimeout", "Undone"}
+_OF_A_CONNECTION = {"ConnectionLost", "NotConnected"}
+_OF_A_NODE = _OF_A_HOST | _OF_A_LINK | _OF_A_CONNECTION | {"too late"}
+
+_ERRORS = {
+    "release": _OF_A_HOST,
+    "crash host": _OF_A_HOST,
+    "disconnect": _OF_A_HOST | _OF_A_CONNECTION,
+    "partition": _OF_A_LINK,
+    "freeze node": _OF_A_NODE,
+    "crash node": _OF_A_NODE | {"UnknownActor"},
+    "stop node": _OF_A_NODE | {"UnknownActor", "NodeDraining"},
+}
+
+# For each error that a handler raises, how its run ends.
+_RAISED = {"HandlerError": ("error",), "status": ("error",), "Refused": ("refused", "postponed")}
+
+
+def disruptions(history: History, started_s: float, ended_s: float) -> set[str]:
+    """Returns the kinds of the disruptions that may have had an effect in this time."""
+    return {each.kind for each in history.disruptions if each.overlaps(started_s - _AFTERMATH_S, ended_s)}
+
+
+def explains(application: Application, history: History, failure: Failure) -> bool:
+    """Whether a disruption, an absent host or a handler's wait explains a failure."""
+    _, actor, started_s, ended_s, error, _ = failure
+    if error == "UnknownActor" and actor and application.actor(actor).is_remote:  # only its own node remembers it
+        error = "NoHost"
+    if any(error in _ERRORS[kind] for kind in disruptions(history, started_s, ended_s)):
+        return True
+    if not actor:
+        return False
+    is_absent = any(each.overlaps(started_s - _COMMIT_S, ended_s) for each in history.absences)
+    if error == "CallTimeout":  # an actor can wait only for those with later names
+        return is_absent or any(each.target >= actor and each.overlaps(started_s, ended_s) for each in history.waits)
+    return is_absent and application.actor(actor).is_remote and error in _OF_A_HOST
+
+
+def explains_attempt(facts: Facts, attempt: Attempt) -> bool:
+    """Whether the error of a request has a cause, at its actor or behind its route."""
+    if attempt.error == "InvalidRequest":
+        return attempt.outcome == "unknown" and _is_unsafe_retry(facts, attempt)
+    if attempt.error == "CallTimeout" and _is_late_attempt(facts, attempt):
+        return True
+    if attempt.error == "status" and _is_unsafe_retry(facts, attempt):  # reference/contracts.md: it is repeated
+        return any(run.end == "error" for each in facts.chain for run in each.runs)
+    return any(_explains_at(each, attempt.error, attempt.started_s, attempt.ended_s) for each in facts.chain)
+
+
+def explains_interruption(facts: Facts, run: Run) -> bool:
+    """Whether a handler was cancelled because its host ended, or because its caller's time had run out."""
+    return any(_explains_at(facts, error, run.started_s, run.ended_s) for error in ("HostLost", "CallTimeout"))
+
+
+def explains_loss(facts: Facts) -> bool:
+    """Whether a one-way call may have failed before its handler ran."""
+    senders = facts.attempts if facts.parent is None else facts.parent.returned
+    for sender in senders:
+        until_s = sender.ended_s + _COMMIT_S
+        for run in facts.neighbours:  # it may be queued for as long as its actor is busy
+            if run.started_s <= until_s:
+                until_s = max(until_s, run.ended_s + _COMMIT_S)
+        if any(_explains_at(facts, error, sender.started_s, until_s) for error in ("NoHost", "PeerLost", "Undone")):
+            return True
+    return False
+
+
+def _is_unsafe_retry(facts: Facts, attempt: Attempt) -> bool:
+    """reference/retries.md: another attempt has left a route in doubt, and its target might apply it again."""
+    others = [each for each in facts.attempts if each is not attempt and each.started_s <= attempt.ended_s]
+    targets = [each.route for each in facts.chain if each.route and each.returned]
+    return any(each.outcome == "unknown" for each in others) and any(map(_may_lack_ids, targets))
+
+
+def _may_lack_ids(facts: Facts) -> bool:
+    is_crowded = facts.application.has_small_limits and len(facts.neighbours) >= SMALL_LIMIT
+    return is_crowded or facts.actor.kind not in SINGLE_WRITERS
+
+
+def _is_late_attempt(facts: Facts, attempt: Attempt) -> bool:
+    """reference/durable-work.md, "Late retries": a fault has let another node finish the work of a running handler."""
+    origin = facts.origin
+    if not origin.is_task or len({run.node for run in origin.runs}) < 2:
+        return False
+    return bool(disruptions(facts.history, origin.runs[0].started_s, attempt.ended_s))
+
+
+def _explains_at(facts: Facts, error: str, started_s: float, ended_s: float) -> bool:
+    def during(runs: Iterable[Run]) -> list[Run]:
+        return [run for run in runs if started_s - _COMMIT_S <= run.ended_s <= ended_s]
+
+    if error in _RAISED:
+        return any(run.end in _RAISED[error] for run in during(facts.runs))
+    if error == "Undone" and during(facts.deletions):
+        return True
+    if error in ("Undone", "PeerLost") and facts.may_have_expired_in(started_s, ended_s):
+        return True
+    failure = Failure(str(facts.unit), facts.actor.name, started_s, ended_s, error, "")
+    return explains(facts.application, facts.history, failure)
