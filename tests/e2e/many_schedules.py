@@ -15,14 +15,15 @@ from collections import Counter
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
+from benchmarks.volume import stores
 from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.durable.timer_registry import registration_key
 from crdtmesh.sdk import CallError, Client
 from crdtmesh.trial.local_node import LocalNode
 from crdtmesh.wire.gen.crdtmesh.v1.kept_calls_pb2 import ListKeptCallsRequest
 from tests.e2e.cli import eventually
 from tests.e2e.conftest import hosted, linked
 from tests.e2e.shop import are_the_voters
-from tests.e2e.stored_instances import add_timed_instances
 from tests.interop.released import unpack
 
 TEST_TIMEOUT_S = 3_600.0
@@ -139,7 +140,9 @@ async def start_old_cluster(nodes):
     assert await eventually(lambda: are_the_voters(*cluster))
     await asyncio.gather(*(node.stop() for node in cluster))
     instances = [ActorAddress("shop", name, "subscription") for name in NAMES]
-    add_timed_instances(cluster, instances, {"uses": 0, "invoices": 0})
+    entries = [entry for each in instances for entry in stores.entries_of(each, {"uses": 0, "invoices": 0})]
+    entries += [stores.Written(registration_key(each)) for each in instances]
+    stores.add_entries([node.folder / node.name for node in cluster], entries)
     await asyncio.gather(*(node.start() for node in cluster))
     return cluster
 

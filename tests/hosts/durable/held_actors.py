@@ -32,6 +32,7 @@ class Bank:
 
 
 system.actor("journal", state=dict, history="1d")(Target)
+system.actor("order", unnamed=True, state=dict)(Target)
 system.actor("regular", unnamed=True, state=dict, ttl="1h")(Target)
 system.actor("guest", unnamed=True, state=dict, ttl=3)(Target)
 

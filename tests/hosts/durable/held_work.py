@@ -32,6 +32,8 @@ KINDS = (
     Kind("rita", "pay", ("rita",), template="regular"),
 )
 
+ORDERS = tuple(f"order-{number}" for number in range(20_000))
+
 
 class HeldWork(Load):
     """Sends each kind of call throughout the run, so that every mix of versions stores some."""
@@ -42,6 +44,21 @@ class HeldWork(Load):
             self.acknowledged[ledger] = set()
             self.refused[ledger] = set()
         self._doomed = set()
+
+    async def prepare(self):
+        await self._for_each_order(lambda client, name: client.invoke(SYSTEM, name, "pay", name, parent="order"))
+
+    async def _for_each_order(self, request):
+        """Returns the result of a request for each of the instances that stay idle during the upgrade."""
+        left = iter(ORDERS)
+        results = {}
+
+        async def work():
+            for name in left:
+                results[name] = await request(self._hosts[0].client, name)
+
+        await asyncio.gather(*(work() for _ in range(32)))
+        return results
 
     async def run(self):
         await self._hosts[0].client.pause_calls(SYSTEM, "paused")
@@ -84,6 +101,8 @@ class HeldWork(Load):
         await client.retry_calls(*letters.values())
         await client.resume_calls(SYSTEM, "paused")
         broken += await super().judge()
+        orders = await self._for_each_order(lambda client, name: client.invoke(SYSTEM, name, "get", parent="order"))
+        broken += listed("orders: changed or lost", {name for name in ORDERS if orders[name] != {name: 1}})
         return broken + listed("guests: not expired", await self._remaining_guests())
 
     async def _remaining_guests(self):

@@ -35,6 +35,9 @@ class Load:
         self.jobs = []
         self.outcomes = defaultdict(set)
 
+    async def prepare(self):
+        """Writes the data that must exist before an upgrade begins."""
+
     async def run(self):
         """Submits work until `stop`."""
         await asyncio.gather(*(self._submit_all(kind) for kind in (*LEDGERS, "jobs")))

@@ -107,6 +107,7 @@ def burning(count):
 async def upgrade(mesh, seconds, seed, say, *, make_load=Load, rolls_back=False):
     """Replaces the nodes one by one. Delayed calls and running jobs are pending at each step."""
     load = make_load(mesh.hosts, seed)
+    await load.prepare()
     first = mesh.hosts[0]
     steps = [(first.update, first), (first.roll_back, first)] if rolls_back else []
     steps += [(host.update, host) for host in mesh.hosts]
