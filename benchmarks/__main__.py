@@ -56,6 +56,7 @@ BENCHMARKS: Final = (
     "idle_cluster",
     "large_mesh",
     "simulated_cluster",
+    "rehearsal",
     "actor_calls",
     "key_value",
     "failover",
