@@ -52,8 +52,8 @@ async def _make_backup(folder: Path, *, is_large: bool) -> None:
     key = ("--storage-key-file", str(folder / _KEY))
     nodes = [LocalNode(name, folder, cluster="club") for name in "abc"]
     for node in nodes:
-        peers = ",".join(other.gossip for other in nodes if other is not node)
-        joining = ("--discovery", "static", "--join", peers, "--expected-nodes", "3")
+        peers = [f"--join={other.gossip}" for other in nodes if other is not node]
+        joining = ("--discovery", "static", *peers, "--expected-nodes", "3")
         node.arguments = (*key, *joining, "--actors", "benchmarks.club:first")
     try:
         await asyncio.gather(*(node.start() for node in nodes))
