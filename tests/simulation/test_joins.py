@@ -3,6 +3,7 @@
 import pytest
 
 from simulations.joins.stories import STORIES, only_source_dies
+from simulations.joins.transfers import open_join
 
 
 @pytest.mark.parametrize("story", STORIES)
@@ -18,3 +19,14 @@ def test_dead_source_can_be_removed_without_force() -> None:
 @pytest.mark.parametrize("story", STORIES)
 def test_join_keeps_its_guarantees_if_the_transfer_takes_minutes(story) -> None:
     assert [] == story(2, transfer_s=180)
+
+
+def test_founder_that_has_withdrawn_as_a_voter_has_the_state_of_later_members() -> None:
+    with open_join(1, 1, nodes=3, non_voters=1) as story:
+        story.begin("n3")
+        for name in ("n1", "n2"):
+            story.start(name)
+            story.run.advance(8)
+        founder = story.cluster.nodes["n3"]
+        assert {"n1", "n2"} == founder.all_voters()
+        assert founder.replica.bootstrap.has_state_of({"n2"})

@@ -113,7 +113,7 @@ class Bootstrap:
         voters, recovery = self._voters.of(MESH_SYSTEM), self._recovery
         if not voters - {self._kernel.node}:
             return False
-        if recovery.counts(MESH_SYSTEM):
+        if recovery.counts(MESH_SYSTEM) or recovery.has_counted:
             return True
         if members:
             return not recovery.fetched_from.isdisjoint(members)

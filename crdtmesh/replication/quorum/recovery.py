@@ -157,6 +157,11 @@ class Recovery:
         return self._kernel.node in self._voters.of(system) and self.is_reconciled
 
     @property
+    def has_counted(self) -> bool:
+        """Whether this process has caught up as a voter. It then fetches no more, even after it has withdrawn."""
+        return self._is_reconciled
+
+    @property
     def has_first_state(self) -> bool:
         """Whether this disk has received all events of at least one other node, or has counted toward quorum before."""
         return self._has_history or self._has_met or bool(self._reached or self._uncounted)
