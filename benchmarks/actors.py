@@ -13,8 +13,6 @@ ECHOES = tuple(f"echo-{number:04}" for number in range(ACTORS))
 NOTES = tuple(f"note-{number:04}" for number in range(ACTORS))
 JOURNALS = tuple(f"journal-{number:04}" for number in range(ACTORS))
 COUNTERS = tuple(f"counter-{number:04}" for number in range(ACTORS))
-RELAYS = tuple(f"relay-{number:04}" for number in range(ACTORS))
-SHELF = "shelf"
 
 system = System(SYSTEM_NAME)
 
@@ -46,17 +44,6 @@ class Counter:
         return ctx.state.value
 
 
-@system.actor(*RELAYS, state=PNCounter)
-class Relay:
-    """Counts its calls, and makes another actor count them too."""
-
-    @action
-    def relay(self, ctx: Context[PNCounter], counter: str, keep: bool) -> None:
-        """Increments its own counter and requests an effect."""
-        ctx.state.increment()
-        ctx.effect(counter, "increment", 1, keep=keep)
-
-
 @dataclass
 class Text:
     """An opaque state."""
@@ -78,16 +65,6 @@ class Note:
     def read(self, ctx: Context[Text]) -> str:
         """Returns the text."""
         return ctx.state.text
-
-
-@system.actor(SHELF, unnamed=True, state=Text)
-class Shelf(Note):
-    """A template whose instances store a text."""
-
-    @action
-    def tick(self, ctx: Context[Text], number: int) -> None:
-        """Requests an effect that increments a counter."""
-        ctx.effect(COUNTERS[number % ACTORS], "increment", 1)
 
 
 @dataclass
