@@ -70,6 +70,9 @@ class Story:
         """
         for name in self.cluster.names:
             self.cluster.jump_clock(name, _HOUR_MS)
+        for node in self.cluster.nodes.values():  # a node that took the jump for a sleep would catch up with its peers
+            if (watch := node.engine._sleep) is not None:
+                watch._checked_wall_ms += _HOUR_MS
         self.run.history.clocks_erred = True
         self.advance(2)  # the voters' median follows
         for node in self.cluster.nodes.values():
