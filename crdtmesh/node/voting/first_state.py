@@ -16,20 +16,29 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable, Iterator
-from typing import Final
+from typing import Final, Protocol
 
 from crdtmesh.engine.engine import Engine
 from crdtmesh.engine.ports import CommitLost
-from crdtmesh.node.actors.announcer import Announcer
 from crdtmesh.node.voting.bootstrapper import Bootstrapper
 from crdtmesh.node.warnings.table import Condition
 from crdtmesh.persistence.node_files import AWAITS_STATE, NodeFiles
 from crdtmesh.replication.levels import MESH_SYSTEM
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.quorum.voter_registrations import LIST_KEY
+from crdtmesh.runtime.announcements import Announcements
 from crdtmesh.runtime.routing.state_wait import StateWait
 
 _POLL_S: Final = 0.1
+
+
+class Announcer(Protocol):
+    """Publishes this node's actors, and reads those of its peers."""
+
+    announcements: Announcements
+
+    def set_fetching(self, *, is_fetching: bool) -> None:
+        """Sets whether this node cedes its actors to the nodes that have caught up."""
 
 
 def is_unfinished(files: NodeFiles) -> bool:
