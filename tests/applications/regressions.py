@@ -230,5 +230,13 @@ REGRESSIONS = (
             nodes=3,
         ),
     ),
+    Regression(
+        "double_click_waits_for_the_route_of_its_first_request",
+        "error_has_a_cause",
+        Application(
+            (Actor("a", "available"), Actor("b", "stateless")),
+            (Work(Call("client with id", "a", "a1", (Write(), Call("pipe", "b", "b1"))), copies=4, sending="twice"),),
+        ),
+    ),
     Regression("read_behind_a_route_runs_again", "read_runs_again", READ_BEHIND_A_ROUTE),
 )

@@ -23,6 +23,7 @@ from crdtmesh.runtime.errors import TRANSIENT, ErrorCode, Outcome
 from crdtmesh.runtime.messages import NO_PAYLOAD, STATE_REPEATED, STREAM_ITEM, CallExtra, CallFailure
 from crdtmesh.runtime.origins import Origin
 from crdtmesh.runtime.registry.kernel import Kernel
+from crdtmesh.runtime.registry.phases import TurnPhase
 from crdtmesh.runtime.registry.records import Caller, Turn
 from crdtmesh.runtime.routing.router import Router
 from crdtmesh.runtime.turns.pending_routes import PendingRoutes, is_of_task, is_stateful, route_id
@@ -79,6 +80,8 @@ class RouteRunner:
         self._in_flight: dict[int, _InFlight] = {}
         # For the operation id of each stored route in flight, the retries that wait for its end.
         self._retries: dict[str, list[Turn]] = {}
+        # The retries whose commit has overtaken that of their first attempt, each with that attempt.
+        self.early_retries: list[tuple[Turn, Turn]] = []
 
     def start(self, turn: Turn, route: Route, now_ns: int) -> None:
         """Starts the route that a turn's handler has requested."""
@@ -90,6 +93,9 @@ class RouteRunner:
         if (retries := self._retries.get(route_id(turn))) is not None:
             retries.append(turn)
             return
+        if (first := self._unstarted_attempt(turn)) is not None:
+            self.early_retries.append((turn, first))
+            return
         call = self._pending.repeated_call(turn) if turn.is_wanted else None
         if call is None:
             self._replies.reply(turn, *replayed(turn, self._pending.result_of(turn)))
@@ -97,6 +103,28 @@ class RouteRunner:
             self._replies.fail_with(turn, call)
         else:
             self._call(turn, call, now_ns, is_stored=is_stateful(turn))
+
+    def _unstarted_attempt(self, retry: Turn) -> Turn | None:
+        """Returns the attempt that has yet to start a retry's route, as after a double click.
+
+        Complexity: O(live turns). Tasks are exempt, because a node runs one attempt of a task at a time.
+        """
+        if is_of_task(retry) or not is_stateful(retry):
+            return None
+        for turn in self._kernel.live.values():
+            if turn.operation_id == retry.operation_id and turn.actor == retry.actor and _has_unstarted_route(turn):
+                return turn
+        return None
+
+    def resume_early_retries(self) -> None:
+        """Continues the retries whose first attempt has started its route, or has failed."""
+        waiting, self.early_retries = self.early_retries, []
+        for retry, first in waiting:
+            if _has_unstarted_route(first):
+                self.early_retries.append((retry, first))
+            else:
+                retry.workflow = REPEAT_ROUTE
+                self._replies.awaiting_workflow.append(retry)
 
     def _call(self, turn: Turn, call: RouteCall, now_ns: int, *, is_stored: bool) -> None:
         hops = 1 if turn.extra is None else turn.extra.hops + 1
@@ -230,6 +258,10 @@ class RouteRunner:
         elif type_url == STATE_REPEATED:  # a nested call must learn that there is no result
             type_url, payload = replayed(turn, Answer(STATE_REPEATED))
         self._replies.reply(turn, type_url, payload)
+
+
+def _has_unstarted_route(turn: Turn) -> bool:
+    return turn.phase is TurnPhase.HELD and turn.workflow is not None and turn.workflow.route is not None
 
 
 def _is_ordered(turn: Turn) -> bool:

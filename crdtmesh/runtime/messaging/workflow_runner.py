@@ -66,11 +66,15 @@ class WorkflowRunner:
 
         Also handles the replies to the node's own calls and requests, whose callbacks may make further calls.
         """
+        if self._routes.early_retries:
+            self._routes.resume_early_retries()
         # `has_replies`, inlined because this runs four times in every pass
         while self._replies.awaiting_workflow or self._caller.out is not None or self._requests.callbacks:
             turns, self._replies.awaiting_workflow = self._replies.awaiting_workflow, []
             for turn in turns:
                 self._run(turn, now_ns)
+            if self._routes.early_retries:
+                self._routes.resume_early_retries()
             self._settle()
             self._requests.settle()
 
