@@ -127,15 +127,17 @@ def dies_by_its_policy(facts: Facts) -> Iterator[str]:
 def calls_are_repeated(facts: Facts) -> Iterator[str]:
     """reference/retries.md, "Nested calls": with `repeat_calls`, the attempt after an exception calls again.
 
-    A restart may forget the failed attempts, so this holds only without disruptions.
+    A restart may forget the failed attempts, so this holds only without disruptions. A turn whose state expires
+    meanwhile fails as `peer_lost`, as in a crash, so its exception does not count (reference/instance-expiry.md).
     """
     parent = facts.parent
     if facts.call.by not in NESTED or not facts.is_repeated or facts.history.disruptions:
         return
     if facts.writes and parent.origin.is_task and parent in parent.origin.chain and parent.operations == 1:
         callers = {attempt.caller for attempt in facts.attempts if attempt.outcome == "ok"}
-        ends = [run.end for run in parent.runs if run.name in callers]
-        expected = 1 + sum(end in ("error", "refused") for end in ends[:-1]) if ends else 0
+        runs = [run for run in parent.runs if run.name in callers]
+        ends = [run.end for run in runs[:-1] if not parent.may_have_expired_in(run.started_s, run.ended_s)]
+        expected = 1 + sum(end in ("error", "refused") for end in ends) if runs else 0
         if len(facts.returned) < expected:
             yield f"was applied {len(facts.returned)} times; {expected} expected, because its caller repeats its calls"
 
