@@ -17,10 +17,6 @@ PINNED = {f"pinned-{file.stem}": from_source(file.read_text()) for file in Path(
 APPLICATIONS = DRAWN | PINNED
 
 
-class FaultIsOpen(Exception):
-    """A program has violated the rule for which it is listed."""
-
-
 @pytest.mark.parametrize("name", sorted(APPLICATIONS))
 def test_generated_application_violates_no_rule(name):
     application = APPLICATIONS[name]
@@ -30,19 +26,18 @@ def test_generated_application_violates_no_rule(name):
     assert history.is_complete
 
 
-@pytest.mark.parametrize(
-    "regression",
-    [
-        pytest.param(each, id=each.name, marks=pytest.mark.xfail(each.is_open, reason="open", raises=FaultIsOpen))
-        for each in REGRESSIONS
-    ],
-)
+@pytest.mark.parametrize("regression", [each for each in REGRESSIONS if not each.is_open], ids=lambda each: each.name)
 def test_program_of_a_fault_violates_no_rule(regression):
     violations, history = judge(regression.application)
-    if regression.rule in {violation.rule for violation in violations}:
-        raise FaultIsOpen(f"{violations}\n{history.story()}")
 
     assert [] == violations, history.story()
+
+
+@pytest.mark.parametrize("regression", [each for each in REGRESSIONS if each.is_open], ids=lambda each: each.name)
+def test_checker_reports_a_fault_that_is_listed_as_open(regression):
+    violations, history = judge(regression.application)
+
+    assert regression.rule in {violation.rule for violation in violations}, history.story()
 
 
 @pytest.mark.stand_in
