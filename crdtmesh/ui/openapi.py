@@ -42,7 +42,7 @@ endpoints. A refusal also has `reason` and `values`. Only `outcome` says whether
 | 504 | `timeout` | The deadline passed |
 
 `invalid_argument` means that the body does not fit the action's parameters or its validator. If the action passes a
-wrong argument on to a Python or Go actor, the status is 500. So it is if a node or such a host runs version 0.5.0.
+wrong argument on to a Python or Go actor, the status is 500.
 
 ## Retries
 
