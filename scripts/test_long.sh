@@ -17,6 +17,7 @@ COMPILED_TESTS=(
     tests/unit/crdtmesh/edge/documents/test_messages.py
     tests/unit/crdtmesh/testing/test_system.py
     tests/unit/crdtmesh/testing/cluster/test_{decorator,isolation}.py
+    tests/applications/test_applications.py
     tests/unit/crdtmesh/wire
     tests/unit/crdtmesh/edge/adapters
     # The simulator's record of cron claims relies on how compiled code treats a subclass of dict.

@@ -50,7 +50,7 @@ def is_reentrant(kernel: Kernel, activation: Activation, turn: Turn) -> bool:
     if not waiting:
         return False
     tag = _tag_of(activation)
-    return tag in waiting or tag in _local_tags(kernel, waiting)
+    return tag in waiting or tag in set(_local_tags(kernel, waiting))  # a compiled generator does not support `in`
 
 
 def with_waiting_actors(kernel: Kernel, extra: CallExtra | None) -> CallExtra | None:
