@@ -1,0 +1,36 @@
+"""Clients of a node whose start takes seconds, because it searches for a member whose version it does not know."""
+
+from contextlib import closing
+
+import pytest
+
+from crdtmesh.node.actors.announcer import Announcer
+from crdtmesh.replication.outputs import EntryKey
+from simulations.checks.history import progress
+from simulations.clients.history import Call, Outcome
+from simulations.clients.workload import SYSTEM
+from simulations.runs.plan import RunPlan, WorkloadPlan
+from simulations.runs.run import Run
+
+
+@pytest.mark.parametrize(("crashes", "outcome"), [(False, Outcome.OK), (True, Outcome.FAILED)])
+def test_call_during_a_start_is_made_after_it_or_fails_with_the_process(monkeypatch, crashes, outcome):
+    monkeypatch.setattr(Announcer, "may_have_unsupported_member", lambda _: True)
+    with closing(Run(RunPlan(seed=1, nodes=3, faulty_ns=0, workload=WorkloadPlan(clients=0)))) as mesh:
+        cluster = mesh.cluster
+        mesh.start()
+        cluster.crash("n1", wipe=False)
+        cluster.restart("n1")
+        key = EntryKey(SYSTEM, "list", "ORSet")
+        call = Call(
+            number=0, client=0, node="n1", key=key, operations=(), is_update=False, invoked_ns=mesh.scheduler.now_ns
+        )
+        cluster.history.calls.append(call)
+        cluster.submit(call, lambda _: None)
+        mesh.advance(1)
+        assert Outcome.OPEN is call.outcome
+        if crashes:
+            cluster.crash("n1", wipe=False)
+        mesh.advance(4)
+        assert outcome is call.outcome
+        assert [] == progress(cluster.history, ())
