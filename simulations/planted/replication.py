@@ -465,7 +465,7 @@ PLANTED: Sequence[Planted] = (
     Planted(load_without_the_log),
     Planted(mark_unapplied_events_as_applied, many_losses, first=2),
     Planted(never_declare_dead, first=2),
-    Planted(never_refute, first=7),
+    Planted(never_refute, scenario="suspected_after_a_short_stall"),
     Planted(never_repair),
     Planted(note_applied_at_the_end_of_a_checkpoint, many_crashes, first=5),
     Planted(place_by_the_hash_of_the_process, many_routes, is_repeated=True),
