@@ -25,10 +25,16 @@ from crdtmesh.testing.cluster.runs import Run, play, simulating
 from crdtmesh.testing.cluster.simulation import START_MS
 from crdtmesh.testing.cluster.story import Story, without_addresses
 
+
+class _Default(int):
+    """An argument that the caller has left out, so that a backup may replace it."""
+
+
 SEEDS: Final = 50
 """The default number of seeds. Some realistic mistakes fail only one seed in ten."""
 
-_COUNT: Final = 3
+_DEFAULT_COUNT: Final = _Default(3)
+_DEFAULT_SEEDS: Final = _Default(SEEDS)
 
 _REMEDIES: Final[Mapping[type, str]] = {
     StoreKeyMissing: "pass a file with that key as storage_key_file=",
@@ -41,8 +47,8 @@ _File: TypeAlias = str | os.PathLike[str]
 
 def simulated(
     *systems: System,
-    count: int | None = None,
-    seeds: int | Iterable[int] | None = None,
+    count: int = _DEFAULT_COUNT,
+    seeds: int | Iterable[int] = _DEFAULT_SEEDS,
     thorough: bool = False,
     now: datetime | None = None,
     backup: str | os.PathLike[str] | None = None,
@@ -68,7 +74,7 @@ def simulated(
 
     Args:
         systems: what the host beside each node runs.
-        count: the number of nodes; 3 by default.
+        count: the number of nodes.
         seeds: how many seeds to run, from 0, or the seeds themselves, such as `[17]` or `range(50, 500)`. A seed
             repeats only with the same application and the same release of crdtmesh. The default is 50, or 1 with a
             backup.
@@ -97,19 +103,18 @@ def simulated(
     config_of(settings)
     if backup is None and storage_key_file is not None:
         raise ConfigError("simulated: the setting storage_key_file is not simulated; it only decrypts a backup=")
-    if backup is not None and count is not None:
+    if backup is not None and count is not _DEFAULT_COUNT:
         raise ValueError("count: the nodes are the backup's voters; leave it out")
-    if not (count is None or (isinstance(count, int) and 1 <= count <= COUNT_MAX)):
+    if not (isinstance(count, int) and 1 <= count <= COUNT_MAX):
         raise ValueError(f"count: expected 1 to {COUNT_MAX} nodes, got {count!r:.64}")
-    default_seeds = SEEDS if backup is None else 1
-    numbers = _seed_numbers(default_seeds if seeds is None else seeds)
+    numbers = _seed_numbers(1 if backup is not None and seeds is _DEFAULT_SEEDS else seeds)
     now_ms = _now_ms(now)
 
     def run_options() -> dict[str, Any]:
         """Returns how the cluster starts. It reads the backup, which a test that is only collected must not do."""
         __tracebackhide__ = True
         if backup is None:
-            return {"count": count or _COUNT, "start_ms": START_MS if now_ms is None else now_ms}
+            return {"count": int(count), "start_ms": START_MS if now_ms is None else now_ms}
         loaded = _load(backup, storage_key_file, allow_network=allow_network)
         start_ms = loaded.start_ms(now_ms)
         return {"count": len(loaded.voters), "start_ms": start_ms, "backup": loaded, "shows_values": show_values}
