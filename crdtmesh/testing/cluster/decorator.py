@@ -74,7 +74,7 @@ def simulated(
 
     Args:
         systems: what the host beside each node runs.
-        count: the number of nodes.
+        count: the number of nodes; 3 by default.
         seeds: how many seeds to run, from 0, or the seeds themselves, such as `[17]` or `range(50, 500)`. A seed
             repeats only with the same application and the same release of crdtmesh. The default is 50, or 1 with a
             backup.
