@@ -34,3 +34,15 @@ def test_call_during_a_start_is_made_after_it_or_fails_with_the_process(monkeypa
         mesh.advance(4)
         assert outcome is call.outcome
         assert [] == progress(cluster.history, ())
+
+
+def test_suspicion_during_a_start_is_recorded(monkeypatch):
+    monkeypatch.setattr(Announcer, "may_have_unsupported_member", lambda _: True)
+    with closing(Run(RunPlan(seed=1, nodes=2, faulty_ns=0, workload=WorkloadPlan(clients=0)))) as mesh:
+        mesh.start()
+        mesh.advance(0.5)
+        mesh.cluster.crash("n2", wipe=False)
+        mesh.advance(10)
+        assert ["suspected", "died"] == [
+            each.change for each in mesh.cluster.history.conclusions if each.member == "n2"
+        ]
