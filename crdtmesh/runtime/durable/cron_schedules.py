@@ -15,6 +15,8 @@ progress and stores their calls as outbox calls. From there the dispatcher runs 
 A schedule is identified by its actor, action, expression and zone, so ten hosts that declare it share one schedule. The
 actor's owner creates the declared schedules, and removes the schedules that are no longer declared. It does so for
 a few actors at a time, because a release can change the schedules of 100,000 instances.
+
+The module is long because declaring, claiming and removing schedules maintain the same caches and limits.
 """
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence

@@ -12,6 +12,8 @@ An event takes effect when a majority has confirmed the value that contains it. 
 their source's state (the *tail*) and may be unconfirmed, so the owner asks a majority before it delivers them.
 
 `projection_lanes` decides how many events are in flight, and `turns.event_pipeline` which are at the host together.
+
+The module is long because delivery, retries and resets share each projection's tasks and offsets.
 """
 
 from collections.abc import Callable, Hashable, Iterator, Mapping
