@@ -206,6 +206,12 @@ class Lease:
         """Whether every voter answers, and this node has fetched its events since any voter was last missing."""
         return self._whole_round > 0 and self.has_caught_up_with(self._whole_round, self.voters) and self._all_answer()
 
+    def may_lack_writes(self) -> bool:
+        """Whether a voter is missing, or this node has not caught up with it. An unused lease knows only the links."""
+        if self.voters <= {self._kernel.node}:
+            return False
+        return not self.has_caught_up_with_all() if self._is_wanted(self._kernel.now_ns) else bool(self._missing())
+
     def has_answered(self, voter: str) -> bool:
         """Whether a voter has answered a renewal that was sent within `FRESH_NS`."""
         return voter in self._answered and self._kernel.now_ns < self._answered[voter] + FRESH_NS

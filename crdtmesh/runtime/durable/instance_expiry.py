@@ -1,14 +1,10 @@
 """Ends an instance whose state has expired, or that has deleted itself: removes its record, timers and subscriptions.
 
 The state expires as an entry (`replication.state.lifetimes`). This module only follows it, and never removes a state.
-An instance that its template's ttl governs has a *deadline* in `_mesh`, which outlives the state and a crash:
-
-    key          DEADLINE_PREFIX system name template
-    MVRegister   [the ttl while undated, else 0; the earliest end in Unix milliseconds; the type of the state]
-
-The earliest end is one ttl after the creation, and matters while the instance has no state. A deletion
-(`turns.deletions`) stores a deadline that has passed, also without a ttl. Each change of these entries queues a check,
-which compares them and repairs the difference:
+An instance that its template's ttl governs has a *deadline* (`instance_deadlines`), which holds its earliest end. That
+is one ttl after the creation, and matters while the instance has no state. A deletion (`turns.deletions`) stores a
+deadline that has passed, also without a ttl. Each change of these entries queues a check, which compares them and
+repairs the difference:
 
 | State | Record | Deadline | Step |
 |---|---|---|---|
@@ -17,15 +13,23 @@ which compares them and repairs the difference:
 | expires | yes | none | store the deadline |
 | does not expire | yes | yes | remove the deadline |
 | none, deleted, or expired and held (`held_values`) | any | has passed | end the instance |
+| none, or deleted | older than the tombstone | a tombstone | end the instance again |
+| none, or deleted | none, but timers are stored | none | stop the timers |
 | governed by the ttl | none | any | record the instance again, with its timers and subscriptions |
 
-The last two steps first read the state from a majority, which fetches a state that this node lacks and confirms a
+The last four steps first read the state from a majority, which fetches a state that this node lacks and confirms a
 removal that it has. A write that is concurrent with the end therefore leads to the last row. One voter checks soon, and
 the others later in case it has failed.
 
 If the template has no ttl, such a write has no lifetime, and queues no check. The removal of the deadline does so
 instead, at each node that knows the template. The node repeats it while a turn of that instance may still write. It
 removes the deadline of such a state only after a majority has the state, because a partition could hide an end.
+
+An end removes only what its node has seen. A missing voter may hold a record that it never pushed, so a deletion then
+leaves a *tombstone* in place of the deadline. Recording the instance again removes the tombstone. The times are
+compared as well, because a partitioned or older node that spawns the instance later leaves the tombstone in place.
+
+The module is long because all rows share one queue of checks, and each step can lead to another row.
 """
 
 import enum
@@ -36,7 +40,6 @@ from typing import Final, NamedTuple
 
 from crdtmesh.common.entry_keys import DEADLINE_PREFIX, INSTANCE_SEPARATOR
 from crdtmesh.common.keyed_heap import KeyedHeap
-from crdtmesh.crdts.core import values
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.agreement.lifetime import UNLIMITED, Lifetime
 from crdtmesh.replication.errors import ReplicationError
@@ -47,7 +50,9 @@ from crdtmesh.replication.state.operation_ids import SEPARATOR
 from crdtmesh.runtime.address import ActorAddress, address_of, declared_as, state_key
 from crdtmesh.runtime.definition import MESH_SYSTEM, OPAQUE_TYPE
 from crdtmesh.runtime.durable.held_values import is_needed
+from crdtmesh.runtime.durable.instance_deadlines import Deadline, InstanceDeadlines
 from crdtmesh.runtime.durable.scheduler import Scheduler
+from crdtmesh.runtime.durable.timer_registry import registered_actor
 from crdtmesh.runtime.errors import RuntimeRefusal
 from crdtmesh.runtime.messaging.channels import Channels
 from crdtmesh.runtime.registry.hosts import longest_ttl_ms
@@ -81,9 +86,6 @@ _MS_NS: Final = 1_000_000
 # The deadline of a deleted instance, which has passed by any clock.
 _LONG_AGO_MS: Final = 1
 
-# The type of an expiry time, so that one search finds both.
-_DEADLINE_TYPE: Final = EXPIRY_TYPE
-
 
 class _Step(enum.Enum):
     """The steps that first read the state from a majority."""
@@ -91,14 +93,7 @@ class _Step(enum.Enum):
     END = enum.auto()
     RESTORE = enum.auto()
     KEEP = enum.auto()
-
-
-class _Deadline(NamedTuple):
-    """An instance's earliest end. While it is undated, `end_ms` is 0 and `undated_ttl_ms` is the template's ttl."""
-
-    undated_ttl_ms: int
-    end_ms: int
-    type_name: str
+    STOP_TIMERS = enum.auto()
 
 
 class _Read(NamedTuple):
@@ -135,6 +130,7 @@ class InstanceExpiry:
         self._channels = channels
         self._scheduler = scheduler
         self._routes = routes
+        self._deadlines = InstanceDeadlines(kernel)
         self.stopped = StoppedExpiries(kernel)
         self._is_active = is_active
         # An instance stays here only until its check, or while it has no state. Its state's key identifies it.
@@ -175,18 +171,19 @@ class InstanceExpiry:
     def _created(self, instance: ActorAddress) -> None:
         state = self._state_of(instance)
         if state is not None and (ttl_ms := self._replica.lifetimes.ttl_of(state)):
-            self._store(instance, self._deadline_after(ttl_ms, state))
+            self._deadlines.store(instance, self._deadline_after(ttl_ms, state))
+        elif self._deadlines.has_only_tombstone(instance):
+            self.forget(instance)
 
-    def _deadline_after(self, ttl_ms: int, state: EntryKey) -> _Deadline:
+    def _deadline_after(self, ttl_ms: int, state: EntryKey) -> Deadline:
         start_ms = self._replica.lifetimes.start_ms(self._kernel.wall_ms)
         if start_ms is None:
-            return _Deadline(ttl_ms, 0, state.type_name)
-        return _Deadline(0, start_ms + ttl_ms, state.type_name)
+            return Deadline(ttl_ms, 0, state.type_name)
+        return Deadline(0, start_ms + ttl_ms, state.type_name)
 
     def forget(self, instance: ActorAddress) -> None:
         """Removes an instance's deadline, if it has one. Raises `ReplicationError` if the node is read-only."""
-        if self._deadline(instance) is not None:
-            self._replica.update(_key(instance), [Operation("clear")], ticket=None, wall_ms=self._kernel.wall_ms)
+        self._deadlines.remove(instance)
 
     def _has_ended(self, state: EntryKey) -> bool:
         replica = self._replica
@@ -198,7 +195,7 @@ class InstanceExpiry:
             return entry is not None
         if entry is None and replica.expires_ms(state) is not None:
             return False
-        deadline = self._deadline(address_of(state.system, state.key))
+        deadline = self._deadlines.of(address_of(state.system, state.key))
         return deadline is not None and 0 < deadline.end_ms <= self._kernel.agreed_ms
 
     def value_held(self, state: EntryKey) -> None:
@@ -216,7 +213,7 @@ class InstanceExpiry:
 
     def deleted(self, activation: Activation, now_ns: int) -> None:
         """Makes an instance end once its removal marker is confirmed, even if this node fails."""
-        self._store(activation.definition.address, _Deadline(0, _LONG_AGO_MS, OPAQUE_TYPE))
+        self._deadlines.store(activation.definition.address, Deadline(0, _LONG_AGO_MS, OPAQUE_TYPE))
 
     def deletion_confirmed(self, activation: Activation, now_ns: int) -> None:
         """Ends an instance whose removal marker a majority has confirmed, unless its state was written again."""
@@ -228,10 +225,37 @@ class InstanceExpiry:
         entry = self._replica.written(state) if state.type_name == OPAQUE_TYPE else None
         return entry is not None and entry.is_hidden and is_nothing(current(entry.store))
 
+    def _has_no_state(self, state: EntryKey) -> bool:
+        return self._replica.written(state) is None or self._is_removal_marker(state)
+
+    def _needs_tombstone(self, state: EntryKey) -> bool:
+        """Whether a deleted instance's record may still arrive. The marker goes after at most `ttl_wait_s`."""
+        return self._is_removal_marker(state) and self._replica.lease.may_lack_writes()
+
+    def _has_late_record(self, instance: ActorAddress, state: EntryKey) -> bool:
+        """Whether a deleted instance has a record from before its deletion."""
+        deleted_ms = self._deadlines.deleted_ms(instance)
+        if deleted_ms is None or not self._has_no_state(state):
+            return False
+        recorded_ms = self._instances.recorded_ms(instance)
+        return recorded_ms is not None and recorded_ms < deleted_ms
+
+    def _review_tombstone(self, instance: ActorAddress, state: EntryKey) -> None:
+        """Removes a tombstone that is no longer needed, or queues another check."""
+        self._replica.lease.want(self._kernel.now_ns)
+        if self._needs_tombstone(state) or not self._kernel.lease.is_current:  # the marker may not have arrived
+            self._queue(state, len(self._checks) * _PAUSE_NS)  # a long outage leaves many tombstones
+            return
+        with suppress(ReplicationError):
+            self.forget(instance)
+
     # --- finding the instances to check
 
     def changed(self, key: EntryKey) -> None:
-        """Queues a check if a changed entry holds an instance's expiry time or deadline."""
+        """Queues a check if a changed entry holds an instance's expiry time or deadline, or registers its timers."""
+        if key.system == MESH_SYSTEM and (timed := registered_actor(key)) is not None:
+            self._timers_changed(timed)
+            return
         if key.type_name != EXPIRY_TYPE or INSTANCE_SEPARATOR not in key.key:
             return
         if key.system != MESH_SYSTEM:
@@ -242,14 +266,22 @@ class InstanceExpiry:
             state = self._state_of(instance)
             if state is None and (state := self._declared_state(instance, has_ttl=False)) is not None:
                 self._ended.add(state)
+            if state is None and self._deadlines.has_only_tombstone(instance):  # no host has declared the template yet
+                state = EntryKey(system, state_key(instance), OPAQUE_TYPE)
         else:
             return
         if state is not None and SEPARATOR not in state.key:
             self._queue(state)
 
+    def _timers_changed(self, actor: ActorAddress) -> None:
+        if not actor.parent or self._instances.recorded_ms(actor) is not None:
+            return
+        if (state := self._state_of(actor) or self._declared_state(actor, has_ttl=False)) is not None:
+            self._queue(state, FALLBACK_NS)  # the record may come from another node, and arrive later
+
     def _state_of(self, instance: ActorAddress) -> EntryKey | None:
         """Returns the key of an instance's state, if its deadline or its template says which type that has."""
-        if (deadline := self._deadline(instance)) is not None:
+        if (deadline := self._deadlines.of(instance)) is not None:
             return EntryKey(instance.system, state_key(instance), deadline.type_name)
         return self._declared_state(instance, has_ttl=True)
 
@@ -314,15 +346,22 @@ class InstanceExpiry:
         kernel, instance = self._kernel, address_of(state.system, state.key)
         if self._replica.is_read_only or state in self._reading:
             return
-        step = None if self._date(instance, state) else self._compare(instance, state)
+        step: _Step | None = None
+        if not self._date(instance, state):
+            step = self._leftover(instance, state) or self._compare(instance, state)
         if step is None:
             if state in self._ended and self._is_active(instance) and not self._instances.is_recorded(instance):
                 self._queue(state)
             else:
                 self._ended.discard(state)
+            if self._deadlines.has_only_tombstone(instance):
+                self._review_tombstone(instance, state)
             return
         if kernel.gate_0_6.older or (step is _Step.RESTORE and self._instances.kind(declared_as(instance)) is None):
             self._queue(state, FALLBACK_NS)
+        elif is_confirmed and step is _Step.STOP_TIMERS:
+            self._scheduler.stop(instance)
+            self._queue(state)  # a running turn may still write
         elif is_confirmed:
             self._ended.discard(state)
             self._take(step, instance, state)
@@ -339,7 +378,7 @@ class InstanceExpiry:
 
     def _date(self, instance: ActorAddress, state: EntryKey) -> bool:
         """Dates an instance's lifetime and deadline, or waits until it can. Returns False if neither needs it."""
-        lifetimes, deadline = self._replica.lifetimes, self._deadline(instance)
+        lifetimes, deadline = self._replica.lifetimes, self._deadlines.of(instance)
         lifetime = lifetimes.of(state)
         needs_lifetime = lifetime is not None and (lifetime.is_undated or lifetimes.is_obsolete(state))
         if not needs_lifetime and (deadline is None or not deadline.undated_ttl_ms):
@@ -352,17 +391,25 @@ class InstanceExpiry:
                 self._store_lifetime(state, lifetimes.dated(state, lifetime, wall_ms=self._kernel.wall_ms))
         elif deadline is not None:
             state = state._replace(type_name=deadline.type_name)
-            self._store(instance, self._deadline_after(deadline.undated_ttl_ms, state))
+            self._deadlines.store(instance, self._deadline_after(deadline.undated_ttl_ms, state))
         return True
 
     def _store_lifetime(self, state: EntryKey, lifetime: Lifetime) -> None:
         write = Operation("set", ([*lifetime],))
         self._replica.update(expiry_key(state), [write], ticket=None, wall_ms=self._kernel.wall_ms)
 
+    def _leftover(self, instance: ActorAddress, state: EntryKey) -> _Step | None:
+        """Returns the step that removes what was written concurrently with an instance's end, if any."""
+        if self._has_late_record(instance, state):
+            return _Step.END
+        if self._deadlines.of(instance) is not None or self._instances.is_recorded(instance):
+            return None
+        return _Step.STOP_TIMERS if self._has_no_state(state) and self._scheduler.has_stored_timers(instance) else None
+
     def _compare(self, instance: ActorAddress, state: EntryKey) -> _Step | None:
         """Updates an instance's deadline, and returns the step that needs a majority, if any."""
         replica, now_ms = self._replica, self._kernel.agreed_ms
-        deadline, expires_ms = self._deadline(instance), replica.expires_ms(state)
+        deadline, expires_ms = self._deadlines.of(instance), replica.expires_ms(state)
         if deadline is not None and deadline.type_name != state.type_name:
             return None  # another entry has the state's key
         if deadline is not None and self._is_removal_marker(state):  # `held_values` may keep the marker for long
@@ -372,7 +419,7 @@ class InstanceExpiry:
         is_recorded = self._instances.is_recorded(instance)
         if is_recorded and deadline is not None and expires_ms is not None:
             if now_ms < expires_ms < deadline.end_ms:  # an explicit ttl is shorter than that of the template
-                self._store(instance, deadline._replace(end_ms=expires_ms))
+                self._deadlines.store(instance, deadline._replace(end_ms=expires_ms))
             return None
         has_lifetime = replica.lifetimes.of(state) is not None
         is_governed = has_lifetime or (expires_ms is not None and bool(replica.lifetimes.ttl_of(state)))
@@ -380,11 +427,11 @@ class InstanceExpiry:
             return None if self._has_ended(state) else _Step.RESTORE
         if deadline is None:
             if is_recorded and is_governed and expires_ms is not None:
-                self._store(instance, _Deadline(0, expires_ms, state.type_name))
+                self._deadlines.store(instance, Deadline(0, expires_ms, state.type_name))
             return None
         return None if expires_ms is not None else self._without_expiry(instance, state, deadline)
 
-    def _without_expiry(self, instance: ActorAddress, state: EntryKey, deadline: _Deadline) -> _Step | None:
+    def _without_expiry(self, instance: ActorAddress, state: EntryKey, deadline: Deadline) -> _Step | None:
         """Like `_compare`, for an instance that has a deadline, and either no state or one that does not expire."""
         replica = self._replica
         if replica.lifetimes.of(state) is not None:
@@ -393,7 +440,7 @@ class InstanceExpiry:
             return None
         return _Step.KEEP if replica.written(state) is not None else self._end_at(deadline, state)
 
-    def _end_at(self, deadline: _Deadline, state: EntryKey) -> _Step | None:
+    def _end_at(self, deadline: Deadline, state: EntryKey) -> _Step | None:
         """Returns END if the deadline of an instance without a state has passed. Otherwise queues another check."""
         now_ms = self._kernel.agreed_ms
         if now_ms < deadline.end_ms:
@@ -419,7 +466,11 @@ class InstanceExpiry:
             self._instances.forget(instance, wall_ms=wall_ms)
             self._scheduler.stop(instance)
             self._channels.end(instance)  # unlike a deletion, it leaves the waiting messages
-            self.forget(instance)
+            if self._needs_tombstone(state):
+                self._deadlines.store_tombstone(instance)
+                self._queue(state)
+            else:
+                self.forget(instance)
 
     # --- releases and rollbacks
 
@@ -460,26 +511,3 @@ class InstanceExpiry:
         if lifetime is not None and lifetime.until_ms:
             with suppress(ReplicationError):
                 self._store_lifetime(state, lifetime._replace(until_ms=0) if keeps_ttl else UNLIMITED)
-
-    # --- deadlines
-
-    def _deadline(self, instance: ActorAddress) -> _Deadline | None:
-        """Returns the latest of an instance's concurrent deadlines, or None."""
-        entry = self._replica.peek(_key(instance))
-        if entry is None:
-            return None
-        found: list[_Deadline] = []
-        for canonical in entry.store.values():
-            match values.decode(canonical):
-                case [int(undated_ttl_ms), int(end_ms), str(type_name)]:
-                    found.append(_Deadline(undated_ttl_ms, end_ms, type_name))
-        return max(found, default=None)
-
-    def _store(self, instance: ActorAddress, deadline: _Deadline) -> None:
-        write = Operation("set", ([deadline.undated_ttl_ms, deadline.end_ms, deadline.type_name],))
-        with suppress(ReplicationError):  # a read-only node reports the error in its reply to the call
-            self._replica.update(_key(instance), [write], ticket=None, wall_ms=self._kernel.wall_ms)
-
-
-def _key(instance: ActorAddress) -> EntryKey:
-    return EntryKey(MESH_SYSTEM, DEADLINE_PREFIX + INSTANCE_SEPARATOR.join(instance), _DEADLINE_TYPE)

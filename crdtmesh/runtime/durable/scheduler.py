@@ -233,6 +233,10 @@ class Scheduler:
         self._dispatcher.hosts_changed()
         self._arm()
 
+    def has_stored_timers(self, actor: ActorAddress) -> bool:
+        """Whether an actor's timers have a registration or start times, which `stop` removes."""
+        return actor in self._timed or self._timers.has_starts(actor)
+
     def stop(self, actor: ActorAddress) -> None:
         """Ends the timers and declared cron schedules of an actor that was stopped or deleted, on all nodes.
 

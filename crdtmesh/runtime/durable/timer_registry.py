@@ -63,7 +63,7 @@ class TimerRegistry:
 
     def changed(self, key: EntryKey) -> ActorAddress | None:
         """Handles a changed internal (`_mesh`) entry. If it unregisters an actor's timers, returns that actor."""
-        actor = _actor(key)
+        actor = registered_actor(key)
         if actor is None:
             return None
         view = self._replica.read(key)
@@ -109,7 +109,8 @@ def registration_key(actor: ActorAddress) -> EntryKey:
     return EntryKey(MESH_SYSTEM, TIMED_PREFIX + _SEPARATOR.join(actor), _TYPE)
 
 
-def _actor(key: EntryKey) -> ActorAddress | None:
+def registered_actor(key: EntryKey) -> ActorAddress | None:
+    """Returns the actor of a `registration_key`; None for any other key."""
     if key.type_name != _TYPE or not key.key.startswith(TIMED_PREFIX):
         return None
     parts = key.key.removeprefix(TIMED_PREFIX).split(_SEPARATOR)

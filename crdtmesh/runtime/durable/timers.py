@@ -111,9 +111,13 @@ class Timers:
             self._outdated = 0
             heapify(self._due)
 
+    def has_starts(self, actor: ActorAddress) -> bool:
+        """Whether start times are stored for an actor's timers."""
+        return bool(self._starts(actor))
+
     def forget(self, actor: ActorAddress) -> None:
         """Removes the stored start times of an actor that was stopped or deleted, so that its timers begin again."""
-        if self._starts(actor):
+        if self.has_starts(actor):
             self._store(actor, {})
 
     def due(self, *, now_ns: int) -> list[DueTimer]:

@@ -18,6 +18,7 @@ from typing import Final
 
 from crdtmesh.common.entry_keys import INSTANCE_SEPARATOR, NAMESAKE_PREFIX, SPAWNED_PREFIX
 from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.registers.register_fww import FWW_REGISTER
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.state.entry import EntryView
@@ -325,6 +326,15 @@ class Instances:
         if self._template(instance.system, instance.name) == instance.parent:
             return True
         return self._recorded(_namesake_key(instance)) is not None
+
+    def recorded_ms(self, instance: ActorAddress) -> int | None:
+        """Returns when an instance was last recorded, by the writer's clock; None if it has no record."""
+        times: list[int] = []
+        for key in (_key(instance.system, instance.name), _namesake_key(instance)):
+            view = self._replica.peek(key)
+            if view is not None and view.value() == instance.parent and (stamp := FWW_REGISTER.stamp(view.store)):
+                times.append(stamp.physical_ms)
+        return max(times, default=None)
 
     def forget(self, instance: ActorAddress, *, wall_ms: int) -> bool:
         """Removes the replicated record of which template an instance belongs to. Returns True if there was one.

@@ -4,9 +4,11 @@ import pytest
 
 from crdtmesh.common.entry_keys import DEADLINE_PREFIX
 from crdtmesh.common.levels import OPERATION_METADATA, WRITE_LEVEL_METADATA
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress, state_key
 from crdtmesh.runtime.definition import Kind
+from crdtmesh.runtime.durable.timer_registry import registration_key
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallExtra, TurnEffects
 from crdtmesh.runtime.state import opaque_state as opaque
@@ -211,6 +213,74 @@ def test_node_refuses_a_deletion_and_keeps_the_state(changes, cause):
     assert cause in node.failure(call).message
     assert Outcome.NOT_APPLIED == node.failure(call).outcome
     assert ("m", True) == (state_at(node), is_recorded(node))
+
+
+# --- writes that are concurrent with the end
+
+
+def leftovers(cluster):
+    """Returns the kinds of the entries in `_mesh` that name the instance, at any node."""
+    keys = [key for node in cluster.nodes.values() for key in node.replica.keys("_mesh", "") if node.replica.read(key)]
+    return {key.key.partition("\x1f")[0] for key in keys if "\x1fann" in key.key}
+
+
+def delete_without_a(**changes):
+    """Node a creates the instance, and is partitioned before any push. Node b then creates and deletes it."""
+    cluster = Cluster(template(**changes))
+    run(cluster, 3)
+    begin(cluster.nodes["a"])
+    cluster.deliver()
+    cluster.cut("ab", "ac")
+    answer(cluster.hosts["a"], "m")
+    run(cluster, 1)
+    assert [True, False] == [is_recorded(cluster.nodes[name]) for name in "ab"]
+    turn(cluster, "b", "m")
+    cluster.nodes["b"].reply(turn(cluster, "b", did=DELETES))
+    run(cluster, 1)
+    return cluster
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("changes", [{}, {"timers": (("echo", 3_600_000),)}, {"ttl_ms": 3_600_000}], ids=str)
+@pytest.mark.parametrize("absent_s", [0, 90])
+def test_record_of_a_missing_voter_does_not_revive_a_deleted_instance(changes, absent_s):
+    cluster = delete_without_a(**changes)
+    run(cluster, absent_s)
+    cluster.join("ab", "ac")
+    run(cluster, 15)
+    assert set() == leftovers(cluster)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("spawner", ["current", "older", "slow clock"])
+def test_instance_that_is_spawned_after_its_deletion_outlasts_the_tombstone(spawner):
+    cluster = delete_without_a()
+    c = cluster.nodes["c"]
+    if spawner == "older":
+        c.runtime.instances.on_recorded = lambda _: None
+    c.runtime.instances.spawn([ANN], wall_ms=1 if spawner == "slow clock" else c.wall_ms)
+    run(cluster, 15)
+    cluster.join("ab", "ac")
+    run(cluster, 15)
+    assert all(map(is_recorded, cluster.nodes.values()))
+    assert {"spawned"} == leftovers(cluster)
+
+
+@pytest.mark.slow
+def test_timers_that_are_registered_concurrently_with_the_end_are_stopped():
+    cluster = Cluster(template(timers=(("echo", 3_600_000),)))
+    run(cluster, 3)
+    turn(cluster, "a", "m")
+    run(cluster, 1)
+    assert "timed" in leftovers(cluster)
+    c = cluster.nodes["c"]
+    cluster.hold("ca", "cb")
+    c.replica.update(registration_key(ANN), [Operation("enable")], ticket=None, wall_ms=c.wall_ms)
+    turn(cluster, "a", did=DELETES)
+    cluster.release("ca")
+    cluster.release("cb")
+    run(cluster, 15)
+    assert set() == leftovers(cluster)
 
 
 # --- turns that outlast their state
