@@ -17,6 +17,7 @@ from simulations.planted.actors import PLANTED as PLANTED_ACTORS
 from simulations.planted.agreement import PLANTED as PLANTED_AGREEMENT
 from simulations.planted.blackbox import PLANTED as PLANTED_BLACKBOX
 from simulations.planted.bootstrap import PLANTED as PLANTED_BOOTSTRAP
+from simulations.planted.documents import PLANTED as PLANTED_DOCUMENTS
 from simulations.planted.early_sends import PLANTED as PLANTED_EARLY_SENDS
 from simulations.planted.failovers import PLANTED as PLANTED_FAILOVERS
 from simulations.planted.flows import PLANTED as PLANTED_FLOWS
@@ -81,6 +82,7 @@ BUGS: Final = (
     *PLANTED_RESTARTS,
     *PLANTED_VOTERS,
     *PLANTED_NODE,
+    *PLANTED_DOCUMENTS,
 )
 """All that can be planted."""
 

@@ -19,6 +19,7 @@ from crdtmesh.replication.kernel import Kernel
 from crdtmesh.replication.log.checkpoint import Checkpoints
 from crdtmesh.replication.messages import Repair
 from crdtmesh.replication.options import ReplicationOptions
+from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.quorum import coordinator, writes
 from crdtmesh.replication.replay import Replay
 from crdtmesh.replication.state.entry import Entry
@@ -269,13 +270,11 @@ def expire_each_by_its_own_clock(patch: Patch) -> None:
 def expire_by_the_first_word(patch: Patch) -> None:
     """Violates: an entry whose TTL was extended expires at the new time."""
 
-    def noted(self: Expiry, cell: Entry) -> None:
-        before = dict(self._due)
-        original(self, cell)
-        self._due = {key: min(due, before.get(key, due)) for key, due in self._due.items()}
+    def set_time(self: Expiry, key: EntryKey, expires_ms: int) -> None:
+        original(self, key, min(expires_ms, self.of(key) or expires_ms))
 
-    original = Expiry.on_changed
-    patch.setattr(Expiry, "on_changed", noted)
+    original = Expiry._set_time
+    patch.setattr(Expiry, "_set_time", set_time)
 
 
 def forget_to_log_what_may_wait(patch: Patch) -> None:
