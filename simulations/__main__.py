@@ -23,7 +23,7 @@ from simulations.runs.pace import pace_command
 from simulations.runs.ranges import RangeOptions, Runner, run_range
 from simulations.runs.recording import fixed_command, record_command
 from simulations.runs.results import ResultFile, origin
-from simulations.runs.run import RunOptions, RunResult, plan_of, simulate
+from simulations.runs.run import RunOptions, RunResult, collect_rarely, plan_of, simulate
 from simulations.runs.seed_range import SeedRange
 from simulations.runs.small_plans import SIZES
 from simulations.runs.workers import WorkerOptions, cores, run_seeds
@@ -147,4 +147,5 @@ def _traced(options: RunOptions, *, to_stderr: bool) -> Runner:
 
 
 if __name__ == "__main__":
+    collect_rarely()  # with one job, the seeds run in this process
     main()
