@@ -2,6 +2,7 @@
 
 import pytest
 
+from crdtmesh.testing.cluster.world.shapes import PathShape
 from simulations.joins.stories import STORIES, only_source_dies
 from simulations.joins.transfers import open_join
 
@@ -13,6 +14,25 @@ def test_join_keeps_its_guarantees(story) -> None:
 
 def test_dead_source_can_be_removed_without_force() -> None:
     assert [] == only_source_dies(2)
+
+
+def test_new_nodes_wait_for_a_founder_that_is_lost_after_its_hello_until_it_is_removed() -> None:
+    with open_join(1, 1, nodes=3) as story:
+        cluster = story.cluster
+        story.begin("n3")
+        cluster.payload_loss = PathShape(loss=1.0)
+        story.start("n1", "n2")
+        story.run.advance(3)
+        cluster.crash("n3", wipe=True)
+        cluster.names.remove("n3")
+        cluster.stop_faults()
+        story.run.advance(60)
+        assert "members remove n3" in story.warnings("n1")
+        assert not cluster.nodes["n1"].all_voters()
+
+        assert story.run.settle() is not None
+        assert {"n1", "n2"} == cluster.nodes["n1"].all_voters()
+        assert [] == cluster.breakages
 
 
 @pytest.mark.long
