@@ -159,6 +159,6 @@ def open_join(seed: int, transfer_s: int, *, expected_nodes: int = 0, **fields: 
     options = ReplicationOptions(expected_nodes=expected_nodes, repair_chunk_bytes=4_096, repair_chunks_in_flight=1)
     options = replace(options, trim_runs_min=1, trim_interval_ns=SECOND_NS)
     plan = RunPlan(seed=seed, nodes=4, faulty_ns=0, workload=WorkloadPlan(clients=0), replication=options)
-    plan = replace(plan, blackbox=BlackBoxPlan(promises=(), clients=0), **fields)
-    with contextlib.closing(Run(plan)) as run, complaints(run.cluster.failed):
+    plan = replace(plan, blackbox=BlackBoxPlan(promises=(), clients=0))
+    with contextlib.closing(Run(replace(plan, **fields))) as run, complaints(run.cluster.failed):
         yield SlowJoin(run, transfer_s)

@@ -17,7 +17,7 @@ def test_dead_source_can_be_removed_without_force() -> None:
 
 
 def test_new_nodes_wait_for_a_founder_that_is_lost_after_its_hello_until_it_is_removed() -> None:
-    with open_join(1, 1, nodes=3) as story:
+    with open_join(1, 1, nodes=3, blackbox=None) as story:
         cluster = story.cluster
         story.begin("n3")
         cluster.payload_loss = PathShape(loss=1.0)
@@ -25,7 +25,7 @@ def test_new_nodes_wait_for_a_founder_that_is_lost_after_its_hello_until_it_is_r
         story.run.advance(3)
         cluster.crash("n3", wipe=True)
         cluster.names.remove("n3")
-        cluster.stop_faults()
+        story.run.heal()
         story.run.advance(60)
         assert "members remove n3" in story.warnings("n1")
         assert not cluster.nodes["n1"].all_voters()
