@@ -10,6 +10,7 @@ import sys
 import tarfile
 import tempfile
 from collections.abc import Iterable, Iterator
+from functools import partial
 from io import BytesIO
 from pathlib import Path
 from typing import NamedTuple
@@ -18,7 +19,7 @@ from tests.applications.corrections import CORRECTIONS, Correction, permitted
 from tests.applications.facts import Facts, facts_of
 from tests.applications.generator import draw
 from tests.applications.history import History, Unit
-from tests.applications.program import Application, source
+from tests.applications.program import Application, Delete, source
 from tests.applications.shrinker import shrink
 from tests.previous.__main__ import RELEASE
 
@@ -68,10 +69,11 @@ class Difference(NamedTuple):
         return f"{self.unit}: {self.aspect}: {self.before} before, {self.after} now"
 
 
-def _aspects(facts: Facts, *, is_same_time: bool) -> dict[str, object]:
+def _aspects(facts: Facts, *, is_same_time: bool, is_newly_deleted: bool) -> dict[str, object]:
     history = facts.history
     # A correction in another work may move the end by hours, and with it the last expiry.
-    state = history.states.get(facts.actor.name, ()) if is_same_time or not facts.actor.ttl_s else ()
+    is_comparable = (is_same_time or not facts.actor.ttl_s) and not is_newly_deleted
+    state = history.states.get(facts.actor.name, ()) if is_comparable else ()
     return {
         "replies": [(each.outcome, each.error, each.result, each.answer) for each in facts.attempts],
         "handler runs": len(facts.runs),
@@ -85,11 +87,15 @@ def differences(application: Application, old: Release, new: Release, rules: Ite
     """Returns the differences that no rule permits."""
     before, after = (facts_of(application, each.play(application)) for each in (old, new))
     excused = permitted(rules, before, after)
+    # A call that runs only because of a correction may delete an instance, with the writes of other calls.
+    newly_run = [after[unit] for unit in excused if after[unit].runs and not before[unit].runs]
+    deleted = {each.actor.name for each in newly_run if any(isinstance(step, Delete) for step in each.call.steps)}
     found = []
     for unit in before:
         if unit not in excused:
             is_same_time = abs(before[unit].history.now_s - after[unit].history.now_s) < 600
-            earlier, later = (_aspects(each[unit], is_same_time=is_same_time) for each in (before, after))
+            aspects = partial(_aspects, is_same_time=is_same_time, is_newly_deleted=before[unit].actor.name in deleted)
+            earlier, later = aspects(before[unit]), aspects(after[unit])
             found += [Difference(unit, key, value, later[key]) for key, value in earlier.items() if value != later[key]]
     return found
 
