@@ -69,13 +69,23 @@ class Difference(NamedTuple):
         return f"{self.unit}: {self.aspect}: {self.before} before, {self.after} now"
 
 
+def _is_of_twin_jobs(facts: Facts | None) -> bool:
+    return facts is not None and ((facts.call.by == "job" and facts.call.times > 1) or _is_of_twin_jobs(facts.parent))
+
+
+def _replies(facts: Facts) -> object:
+    replies = [(each.outcome, each.error, each.result, each.answer) for each in facts.attempts]
+    # The retries of two equal jobs are due together, and their order also varies within one release.
+    return (len(replies), set(replies)) if _is_of_twin_jobs(facts) else replies
+
+
 def _aspects(facts: Facts, *, is_same_time: bool, is_newly_deleted: bool) -> dict[str, object]:
     history = facts.history
     # A correction in another work may move the end by hours, and with it the last expiry.
     is_comparable = (is_same_time or not facts.actor.ttl_s) and not is_newly_deleted
     state = history.states.get(facts.actor.name, ()) if is_comparable else ()
     return {
-        "replies": [(each.outcome, each.error, each.result, each.answer) for each in facts.attempts],
+        "replies": _replies(facts),
         "handler runs": len(facts.runs),
         "writes in the final state": [run.name for run in facts.runs if run.name in state],
         "became a dead letter": facts.unit in history.dead_letters,
