@@ -207,7 +207,7 @@ class Admission:
             self._unanswered = message
             self.answer_query()
         elif isinstance(message, Progress) and self._query is not None and self.refusal is None:
-            if not self._succession.has_links:
+            if not (self._succession.has_links or self._may_be_blamed_for_an_image()):
                 # This reads the whole state, but the node stops afterwards.
                 systems = self._succession.systems
                 unsent = sorted(entries_beyond(systems, message.greatest, self._query.runs, sys.maxsize))
@@ -253,6 +253,15 @@ class Admission:
         """Ends the check because the peer sends state, which may overtake its verdict on another channel."""
         if self._verdict is not None and not self._verdict.has_conflict and not self.has_ended:
             self._end(self._verdict, self._verdict)
+
+    def _may_be_blamed_for_an_image(self) -> bool:
+        """Whether this member has only overrun the seals of other disks, and the ledger cannot tell which side is old.
+
+        An empty peer may have those seals from an image that ran alone. This disk may then be the mesh's last copy.
+        """
+        succession = self._succession
+        is_bystander = bool(self._overrun) and set(self._overrun).isdisjoint(succession.own_runs())
+        return is_bystander and succession.has_mesh and self.summary is not None and self.old_side is None
 
     def _records_for(self, theirs: Checksums) -> Records:
         known = set(theirs.pages)

@@ -115,6 +115,23 @@ def test_image_that_has_sealed_a_run_alone_does_not_stop_the_members_with_more_e
     assert 2 == count(mesh, "b")
 
 
+def test_new_node_that_has_copied_an_image_does_not_stop_the_last_member() -> None:
+    mesh = mesh_of("a")
+    image = copy.deepcopy(mesh.disks["a"])
+    mesh.update("a", STOCK, increment())
+    mesh.join("b")
+    mesh.disks["a"] = image
+    restart(mesh, LAG, links=False)
+    mesh.start("x")
+    mesh.connect("a", "x")
+    mesh.wait(1_000)
+    mesh.update("x", voters_key(MESH_SYSTEM), Operation("add", ("x",)))
+    mesh.wait(1_000, 1_000)
+    mesh.link("b")
+    assert {} == mesh.refused
+    assert [1 + LAG, 2] == [count(mesh, name) for name in "xb"]
+
+
 def test_run_stays_unsealed_for_a_peer_that_was_linked_but_has_not_joined_yet() -> None:
     mesh = mesh_of("a")
     mesh.start("b")
