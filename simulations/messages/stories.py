@@ -8,7 +8,7 @@ from crdtmesh.replication.messages import Kind
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS
 from simulations.messages.instances import TTL_S
-from simulations.messages.listeners import BILLS, MessageWork
+from simulations.messages.listeners import BILLS, POST, MessageWork
 from simulations.runs.plan import MessagePlan, RunPlan, WorkloadPlan
 from simulations.runs.run import Run
 from simulations.world.node import SimulatedNode
@@ -84,3 +84,34 @@ def publisher_restarts_before_its_push(seed: int) -> list[str]:
             run.advance(2)
         run.advance(15)
         return [*cluster.breakages, *work.verdict(was_fault_free=False)]
+
+
+def node_crashes_after_a_failed_delivery(seed: int) -> list[str]:
+    """A partitioned node attempts a message again, and crashes. It returns after the others have delivered it."""
+    plan = RunPlan(
+        seed=seed,
+        nodes=3,
+        faulty_ns=0,
+        workload=WorkloadPlan(clients=0),
+        messages=MessagePlan(clients=0, rejections=2),
+        replication=ReplicationOptions(expected_nodes=3),
+    )
+    with contextlib.closing(Run(plan)) as run:
+        cluster, work = run.cluster, next(each for each in run.workloads if isinstance(each, MessageWork))
+        run.start()
+        run.advance(6)
+        work.publish(cluster.names[0])
+        run.advance(0.8)
+        owner = cluster.names[-1]  # hashing gives it the subscriber's queue
+        paths = around(owner, cluster.names)
+        cluster.network.cut(paths)
+        run.advance(15)  # an attempt at another node's host fails when the link does
+        cluster.crash(owner, wipe=False)
+        cluster.network.heal(paths)
+        run.advance(40)
+        cluster.restart(owner)
+        run.advance(15)
+        violations = [*cluster.breakages, *work.verdict(was_fault_free=False)]
+        if (count := sum(each.actor == POST for each in work.taken)) != 1:
+            violations.append(f"{POST} has handled the message {count} times")
+        return violations

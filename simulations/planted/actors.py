@@ -147,10 +147,10 @@ def mesh_is_cut(plan: RunPlan) -> RunPlan:
 
 
 PLANTED: Sequence[Planted] = (
-    Planted(hand_over_without_draining, owners_change, first=4),
-    Planted(keep_one_loser, mesh_is_split, first=3),
+    Planted(hand_over_without_draining, owners_change),
+    Planted(keep_one_loser, mesh_is_split, first=2),
     Planted(leave_later_calls_to_their_owner, history=owner_returns_during_a_long_call),
-    Planted(let_timers_die_with_their_node, an_owner_is_lost),
+    Planted(let_timers_die_with_their_node, an_owner_is_lost, first=2),
     Planted(run_wherever_it_is_called, owners_change),
     Planted(send_again_what_was_sent, mesh_is_cut, first=2),
 )

@@ -155,15 +155,15 @@ def answer_under_any_voter_list(patch: Patch) -> None:
 
 PLANTED: Sequence[Planted] = (
     Planted(answer_under_any_voter_list, scenario="confirmed_under_an_old_list"),
-    Planted(deny_what_was_refused, history=history),
+    Planted(deny_what_was_refused, history=history, first=2),
     Planted(forget_promises_in_a_crash, history=history, first=29),
-    Planted(keep_operation_ids_beside_the_value, history=history, first=25),
+    Planted(keep_operation_ids_beside_the_value, history=history, first=27),
     Planted(leave_nothing_of_what_was_removed, scenario="removed_before_an_old_write_came"),
     Planted(lose_what_was_written_before_the_agreement, scenario="written_before_it_was_agreed"),
-    Planted(read_what_a_majority_has, history=history, first=25),
-    Planted(share_a_ballot, history=history, first=22),
+    Planted(read_what_a_majority_has, history=history, first=36),
+    Planted(share_a_ballot, history=history),
     Planted(show_the_latest_by_the_clock, history=history, first=40),
-    Planted(tell_what_was_only_found, history=history, first=25),
+    Planted(tell_what_was_only_found, history=history, first=36),
     Planted(watch_the_latest_by_the_clock, scenario="preempted_with_a_later_timestamp"),
     Planted(write_on_after_a_later_ballot, scenario="written_under_an_old_ballot"),
 )

@@ -206,12 +206,12 @@ def locks_while_clocks_are_wrong(plan: RunPlan) -> RunPlan:
 
 
 PLANTED: Sequence[Planted] = (
-    Planted(acknowledge_a_majority_with_one_disk, actors_behind_cuts, first=7),
+    Planted(acknowledge_a_majority_with_one_disk, actors_behind_cuts, first=2),
     Planted(begin_without_asking_a_majority, actors_behind_cuts, first=2),
-    Planted(confirm_what_was_overtaken, actors_behind_cuts, first=7),
+    Planted(confirm_what_was_overtaken, actors_behind_cuts, first=3),
     Planted(count_versions_from_what_is_left, locks_now_and_then),
-    Planted(forget_what_is_unknown, sessions_behind_cuts, first=4),
-    Planted(forget_promises_of_old_locks, locks_while_clocks_are_wrong, first=7),
+    Planted(forget_what_is_unknown, sessions_behind_cuts, first=2),
+    Planted(forget_promises_of_old_locks, locks_while_clocks_are_wrong, first=2),
     Planted(forget_what_was_done_under_an_id, seats_behind_cuts),
     Planted(keep_one_token_for_all_disks, sessions_behind_cuts),
     Planted(let_a_new_voter_answer_for_another, scenario="joined_while_voters_were_polled"),
@@ -222,6 +222,6 @@ PLANTED: Sequence[Planted] = (
     Planted(renew_at_the_same_address, scenario="held_at_a_machine_that_vanishes"),
     Planted(take_nodes_off_without_a_majority, scenario="removed_by_the_smaller_side"),
     Planted(wait_for_a_renewal_as_long_as_the_lock_lives, scenario="held_at_a_machine_that_vanishes"),
-    Planted(write_on_without_a_number, locks_while_clocks_are_wrong, first=3),
+    Planted(write_on_without_a_number, locks_while_clocks_are_wrong),
 )
 """The bugs of this module."""

@@ -126,7 +126,7 @@ PLANTED: Sequence[Planted] = (
     Planted(move_actors_beside_older_members, history=failovers.owner_crashes_beside_an_older_member),
     Planted(move_actors_on_one_report, history=failovers.firewall_rejects_one_peer),
     Planted(outbid_after_a_partition, history=failovers.actor_returns_after_a_short_partition, first=3),
-    Planted(preempt_by_a_losing_write, history=failovers.actor_returns_after_a_short_partition, first=6),
+    Planted(preempt_by_a_losing_write, history=failovers.actor_returns_after_a_short_partition, first=2),
     Planted(trust_an_old_poll, history=failovers.actor_returns_after_a_short_partition, first=34),
     Planted(preempt_a_first_turn_by_an_older_ballot, history=failovers.old_write_arrives_during_a_first_call),
     Planted(preempt_a_slow_task, history=failovers.actor_returns_during_a_slow_call),

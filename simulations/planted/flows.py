@@ -150,9 +150,9 @@ PLANTED: Sequence[Planted] = (
     Planted(begin_flows_before_the_commit, flows_and_crashes),
     Planted(broadcast_before_the_effects, flows_all_the_time),
     Planted(deny_what_ran_before_a_failed_route, flows_to_full_mailboxes),
-    Planted(execute_a_declined_request_at_its_sender, flows_and_orderly_stops),
-    Planted(forget_all_listeners_when_one_goes, flows_all_the_time, first=2),
-    Planted(forget_how_far_a_route_has_come, flows_all_the_time, first=2),
+    Planted(execute_a_declined_request_at_its_sender, flows_and_orderly_stops, first=3),
+    Planted(forget_all_listeners_when_one_goes, flows_all_the_time),
+    Planted(forget_how_far_a_route_has_come, flows_all_the_time, first=3),
     Planted(let_instances_be_deaf, flows_all_the_time),
     Planted(publish_to_clients_of_this_node_only, flows_all_the_time),
 )

@@ -48,6 +48,6 @@ def take_what_was_lost_for_removed(patch: Patch) -> None:
 
 
 PLANTED: Sequence[Planted] = (
-    Planted(keep_buckets_of_which_a_chunk_was_dropped, history=history, first=26),
+    Planted(keep_buckets_of_which_a_chunk_was_dropped, history=history, first=4),
     Planted(take_what_was_lost_for_removed, history=history),
 )

@@ -203,13 +203,13 @@ def one_of_two_stays_down(plan: RunPlan) -> RunPlan:
 
 PLANTED: Sequence[Planted] = (
     Planted(blame_every_job_for_a_crash, poison_jobs),
-    Planted(cancel_jobs_without_a_ballot, short_jobs, first=4),
+    Planted(cancel_jobs_without_a_ballot, short_jobs, first=2),
     Planted(cancel_the_local_jobs_of_other_nodes, history=job_stories.local_job_reaches_the_majority),
     Planted(confirm_job_outcomes_under_old_ballots, short_jobs, first=2),
     Planted(free_a_slot_before_its_handler_has_ended, one_slot),
     Planted(let_the_survivor_of_two_wait, one_of_two_stays_down),
     Planted(mistake_an_unused_lease_for_isolation, history=job_stories.idle_node_submits_to_a_dead_worker),
-    Planted(never_take_over_jobs, an_owner_stays_down, first=2),
+    Planted(never_take_over_jobs, an_owner_stays_down),
     Planted(overwrite_a_proposed_job_outcome, short_jobs),
     Planted(report_job_outcomes_unconfirmed, jobs_in_partitions),
     Planted(stall_the_queue_after_a_cancelled_job, one_slot),

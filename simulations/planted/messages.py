@@ -29,7 +29,7 @@ from crdtmesh.runtime.turns.outbox_calls import OutboxCalls
 from crdtmesh.runtime.workflow import Workflow
 from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS
 from crdtmesh.testing.cluster.world.shapes import PathShape
-from simulations.messages.stories import publisher_restarts_before_its_push
+from simulations.messages.stories import node_crashes_after_a_failed_delivery, publisher_restarts_before_its_push
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted
 from simulations.runs.plan import FaultPlan, MessagePlan, RunPlan, WorkloadPlan
@@ -176,13 +176,6 @@ def messages_all_the_time(plan: RunPlan) -> RunPlan:
     return replace(plan, messages=messages, workload=workload, flows=None, state=None, blackbox=None, hostile=None)
 
 
-def messages_that_are_often_rejected(plan: RunPlan) -> RunPlan:
-    """Biases a run to busy clients, with frequent partitions while messages are retried."""
-    plan = messages_all_the_time(plan)
-    messages = replace(plan.messages or MessagePlan(), rejections=4)
-    return replace(plan, messages=messages, faults=FaultPlan(partitions=3, partition_ns_max=15 * SECOND_NS))
-
-
 def _only(plan: RunPlan, part: str, faults: FaultPlan, think_ms: int = 200) -> RunPlan:
     """Returns a plan with one workload, on good networks and disks, with only these faults."""
     messages = MessagePlan(clients=2, think_ns_mean=think_ms * MILLISECOND_NS, stickiness=0.0, parts=(part,))
@@ -239,9 +232,9 @@ PLANTED: Sequence[Planted] = (
     Planted(expire_a_block_with_its_first_message, small_backlogs_and_a_stuck_reader),
     Planted(give_all_messages_to_one_consumer, small_backlogs_and_a_stuck_reader),
     Planted(claim_occurrences_by_the_own_clock, one_clock_jumps, first=4),
-    Planted(note_each_try_in_the_message, messages_that_are_often_rejected, first=4),
+    Planted(note_each_try_in_the_message, history=node_crashes_after_a_failed_delivery),
     Planted(take_a_message_from_all_groups, messages_all_the_time),
     Planted(take_the_messages_of_a_new_run_without_catching_up, history=publisher_restarts_before_its_push),
-    Planted(take_the_next_message_before_an_earlier_one_came, messages_over_lossy_links, first=2),
+    Planted(take_the_next_message_before_an_earlier_one_came, messages_over_lossy_links, first=3),
 )
 """The bugs of this module."""

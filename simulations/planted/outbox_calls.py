@@ -204,13 +204,13 @@ def relays_are_interrupted(plan: RunPlan) -> RunPlan:
 
 
 PLANTED: Sequence[Planted] = (
-    Planted(answer_before_calls_are_moved_out, turns_leave_calls, first=23),
-    Planted(forget_what_a_kept_call_is, turns_leave_calls, first=21),
-    Planted(keep_calls_after_they_left_their_state, relays_are_interrupted),
+    Planted(answer_before_calls_are_moved_out, turns_leave_calls, first=3),
+    Planted(forget_what_a_kept_call_is, turns_leave_calls, first=4),
+    Planted(keep_calls_after_they_left_their_state, relays_are_interrupted, first=2),
     Planted(keep_calls_before_their_turn_counts, scenario="outbox_call_of_a_lost_turn"),
     Planted(keep_calls_by_commits_of_their_own, turns_leave_calls, first=4),
-    Planted(keep_the_call_of_a_tick_by_a_commit_of_its_own, owners_of_schedules_end, first=5),
+    Planted(keep_the_call_of_a_tick_by_a_commit_of_its_own, owners_of_schedules_end, first=3),
     Planted(leave_outbox_calls_stranded, scenario="crashed_before_the_relay"),
-    Planted(run_ticks_before_they_are_agreed_on, schedules_are_split, first=3),
+    Planted(run_ticks_before_they_are_agreed_on, schedules_are_split, first=6),
 )
 """One for each of the rules that `tests/property/kept_call_model.py` has."""

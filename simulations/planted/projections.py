@@ -51,8 +51,8 @@ def events_pile_up(plan: RunPlan) -> RunPlan:
 
 
 PLANTED: Sequence[Planted] = (
-    Planted(apply_an_event_after_a_failed_one, events_pile_up, first=2),
+    Planted(apply_an_event_after_a_failed_one, events_pile_up, first=3),
     Planted(store_offsets_under_method_names, carts_are_followed, first=2),
-    Planted(take_events_as_they_come, events_pile_up, first=2),
+    Planted(take_events_as_they_come, events_pile_up, first=3),
 )
 """Those that a reader of carts catches."""

@@ -374,10 +374,10 @@ _WITH_FOCUS: Sequence[tuple[Callable[[Patch], None], Focus]] = (
 
 PLANTED: Sequence[Planted] = (
     *(Planted(plant, focus) for plant, focus in _WITH_FOCUS),
-    Planted(answer_reads_from_this_node, levels_on_lossy_links, first=8),
-    Planted(read_actions_from_this_node, actions_on_lossy_links, first=4),
+    Planted(answer_reads_from_this_node, levels_on_lossy_links),
+    Planted(read_actions_from_this_node, actions_on_lossy_links),
     Planted(make_an_event_of_each_key, batches_in_chunks, first=2),
-    Planted(list_what_this_node_has, lists_on_lossy_links, first=2),
+    Planted(list_what_this_node_has, lists_on_lossy_links),
     Planted(count_after_meeting_one, scenario="disks_lost_under_a_majority"),
     Planted(remove_what_is_not_whole, scenario="expired_before_an_update_came"),
     Planted(vote_for_the_disk_that_was_lost, scenario="disks_lost_under_a_majority"),

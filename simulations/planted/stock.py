@@ -103,7 +103,7 @@ PLANTED: Sequence[Planted] = (
     Planted(refuse_sales_without_fetching, busy_tills),
     Planted(fetch_rights_only_for_sales, busy_tills),
     Planted(hide_transfers_from_running_turns, busy_tills),
-    Planted(hand_over_rights_at_every_stop, stocktaking, first=35),
+    Planted(hand_over_rights_at_every_stop, stocktaking, first=2),
     Planted(hand_over_only_to_sellers, stocktaking, first=6),
     Planted(await_a_majority_despite_the_promise, stocktaking),
     Planted(free_the_stock_of_absent_members, stocktaking),

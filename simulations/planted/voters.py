@@ -130,10 +130,10 @@ def three_voters_among_five(plan: RunPlan) -> RunPlan:
 
 PLANTED: Sequence[Planted] = (
     Planted(stop_without_handing_over_the_vote, three_voters_among_five, first=3),
-    Planted(change_voters_beside_an_older_member, three_voters_among_five),
+    Planted(change_voters_beside_an_older_member, three_voters_among_five, first=3),
     Planted(change_voters_without_a_ballot, three_voters_among_five, first=4),
-    Planted(change_voters_without_a_majority, three_voters_among_five),
-    Planted(demote_before_the_successor_is_promoted, three_voters_among_five),
+    Planted(change_voters_without_a_majority, three_voters_among_five, first=2),
+    Planted(demote_before_the_successor_is_promoted, three_voters_among_five, first=2),
     Planted(ignore_preferred_nodes, three_voters_among_five),
     Planted(promote_a_node_that_must_not_vote, three_voters_among_five),
     Planted(let_a_demoted_node_add_itself, three_voters_among_five),
