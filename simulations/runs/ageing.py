@@ -19,7 +19,7 @@ LAGS: Final = (1, 2, 3)
 
 def with_ageing(plan: RunPlan, rng: random.Random) -> RunPlan:
     """Returns the plan with these features in some runs. A plan without faults, or with forged messages, gets none."""
-    if plan.is_fault_free or (plan.hostile is not None and plan.hostile.mutate):
+    if plan.is_fault_free or plan.is_forged:
         return plan
     lag = rng.choice(LAGS)
     if rng.random() < FOLDING_RUNS:

@@ -444,6 +444,11 @@ class RunPlan:
     blackbox: BlackBoxPlan | None = None
 
     @property
+    def is_forged(self) -> bool:
+        """Whether messages get flipped bits, so that any state may be false."""
+        return self.hostile is not None and self.hostile.mutate > 0
+
+    @property
     def is_fault_free(self) -> bool:
         """Whether the run has no faults, in which case the cores must report no problems."""
         wires = (self.datagrams, self.segments) == (PathShape(), PathShape()) and self.payload_loss is None

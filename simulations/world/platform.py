@@ -15,6 +15,7 @@ from crdtmesh.testing.cluster import stdlib
 from crdtmesh.testing.cluster.platform import GossipTransport
 from crdtmesh.testing.cluster.process import BaseProcess
 from crdtmesh.testing.cluster.world.clocks import MachineClock
+from crdtmesh.testing.cluster.world.loop import _take_exceptions
 from crdtmesh.testing.cluster.world.network import Network
 from crdtmesh.testing.cluster.world.scheduler import Scheduler
 from crdtmesh.testing.cluster.world.tcp import TcpFabric
@@ -99,6 +100,9 @@ class NodeProcess(BaseProcess):
 
     def unwind(self) -> None:
         """Reports the exceptions of forgotten tasks, but none that the kill itself causes."""
+        for task in self._tasks:
+            if not task.done():
+                _take_exceptions(task)
         self._report_forgotten([task for task in self._tasks if task.done()])
         self._failed = lambda _: None
         with warnings.catch_warnings():

@@ -214,6 +214,12 @@ def holding(*elements: str, node: str = "n1") -> list[FinalState]:
     return [final({LINES: elements} if elements else {}, node=node)]
 
 
+def test_watch_without_a_type_must_skip_only_the_unlisted_entries() -> None:
+    unlisted = [replace(each, unlisted=frozenset({LINES})) for each in holding("y")]
+    assert [] == state.watches_exact(watched(), unlisted)
+    assert state.watches_exact(watched(), holding("y"))
+
+
 def test_watch_makes_what_its_node_holds() -> None:
     history = watched(changed("x"), changed("y", removed=["x"]))
     assert [] == state.watches_exact(history, holding("y"))
