@@ -347,7 +347,8 @@ async def voter_outage(world: World, _: Clients) -> None:
     await machine.kill()
 
     async def check() -> None:
-        assert {each.name for each in world.others(machine)} == await voters_at(world.first)
+        found = await voters_at(world.first)
+        assert {each.name for each in world.others(machine)} == found, f"the voters are {found}"
 
     await until("replacement", check)
     if time.monotonic() < began_s + REPLACE_AFTER_S:
