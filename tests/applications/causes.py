@@ -38,12 +38,25 @@ def disruptions(history: History, started_s: float, ended_s: float) -> set[str]:
     return {each.kind for each in history.disruptions if each.overlaps(started_s - _AFTERMATH_S, ended_s)}
 
 
+def _has_restarted_without_its_host(history: History, started_s: float, ended_s: float) -> bool:
+    """Whether a node has restarted while its host was down, and so has not learned the actors by this time."""
+    outages = [each for each in history.disruptions if each.kind == "crash host" and each.overlaps(started_s, ended_s)]
+    restarts = [each for each in history.disruptions if each.kind in ("crash node", "stop node")]
+    return any(
+        restart.target == outage.target and restart.overlaps(outage.started_s, ended_s)
+        for outage in outages
+        for restart in restarts
+    )
+
+
 def explains(application: Application, history: History, failure: Failure) -> bool:
     """Whether a disruption, an absent host or a handler's wait explains a failure."""
     _, actor, started_s, ended_s, error, _ = failure
     if error == "UnknownActor" and actor and application.actor(actor).is_remote:  # only its own node remembers it
         error = "NoHost"
     if any(error in _ERRORS[kind] for kind in disruptions(history, started_s, ended_s)):
+        return True
+    if error == "UnknownActor" and _has_restarted_without_its_host(history, started_s, ended_s):
         return True
     if not actor:
         return False
@@ -112,5 +125,7 @@ def _explains_at(facts: Facts, error: str, started_s: float, ended_s: float) -> 
         return True
     if error in ("Undone", "PeerLost") and facts.may_have_expired_in(started_s, ended_s):
         return True
+    if error == "Undone" and facts.actor.kind in SINGLE_WRITERS and facts.application.nodes > 1:
+        error = "PeerLost"  # when an actor moves, its running turn is lost, and the turns after that are undone
     failure = Failure(str(facts.unit), facts.actor.name, started_s, ended_s, error, "")
     return explains(facts.application, facts.history, failure)
