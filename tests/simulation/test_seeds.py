@@ -24,7 +24,7 @@ def seeds(*, quick: Sequence[int], slow: Sequence[int], long: Sequence[int] = ()
     ]
 
 
-@pytest.mark.parametrize("seed", seeds(quick=(1, 3, 4), slow=(6,), long=(2, 5)))
+@pytest.mark.parametrize("seed", seeds(quick=(3,), slow=(1, 4, 6), long=(2, 5)))
 def test_guarantees_hold_for_fixed_seeds(seed: int) -> None:
     result = simulate(seed, RunOptions(seconds=SECONDS))
     assert [] == result.failures
