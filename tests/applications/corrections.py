@@ -202,5 +202,6 @@ CORRECTIONS: Mapping[str, tuple[Correction, ...]] = {
         Correction(read_behind_a_route_was_recorded, "changes nothing and returns a value", changes_a_reply=True),
         Correction(schedule_of_an_instance_was_refused, "single-writer instances"),
     ),
+    "6332d61c": (),
 }
 """For each release, the corrections of the release after it."""
