@@ -171,6 +171,17 @@ def single_write_in(data: bytes) -> list[Any] | None:
     return items[_WRITE_ITEMS - 1 :] if len(items) == _WRITE_ITEMS and items[4] == ONE_DOT else None
 
 
+def single_time_in(data: bytes) -> int | None:
+    """Returns the packed hybrid time in a register's row; None unless the row has exactly one write.
+
+    Raises:
+        CodecError: the row is malformed.
+    """
+    items = unpack_message(data)
+    time = items[-2] if len(items) == _WRITE_ITEMS and items[4] == ONE_DOT else None
+    return time if isinstance(time, int) else None
+
+
 def single_value_in(data: bytes) -> Any:
     """Returns the undecoded value in the row of an `MVRegister`; None unless the row has exactly one value.
 

@@ -1,11 +1,15 @@
-"""Queues the durable and delayed calls that are due, by target actor, until the dispatcher takes them."""
+"""Queues the durable and delayed calls that are due, by target actor, until the dispatcher takes them.
+
+A call's *rank* is the time in its key, and then the time of its write. An actor's outbox calls are written in the order
+of its turns and requests, so they start in that order. Clients' calls of one millisecond are ordered by their keys.
+"""
 
 from collections import OrderedDict
 from collections.abc import Container, Iterable, Mapping
 from typing import Final, NamedTuple
 
 from crdtmesh.common.keyed_heap import KeyedHeap
-from crdtmesh.crdts.core.clock import DRIFT_MS_MAX
+from crdtmesh.crdts.core.clock import DRIFT_MS_MAX, TIME_MAX
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.durable_calls import CALLS_MARK
 from crdtmesh.runtime.address import ActorAddress, declared_as
@@ -19,6 +23,9 @@ from crdtmesh.runtime.state.durable_calls import CallKind
 from crdtmesh.runtime.turns.task_pins import pin_of
 
 _DAY_MS: Final = 24 * 3_600_000
+
+# A rank is one integer, because a backlog's tuples would take twice the memory.
+_WRITE_TIME_BITS: Final = TIME_MAX.bit_length()
 
 # How many of a list's oldest calls `move_applied` examines. Applied calls are among the oldest, because they ran first.
 _EXAMINED_MAX: Final = 1_024
@@ -37,8 +44,8 @@ class _Ready:
 
     Attributes:
         count: the number of due calls, including calls that the dispatcher has taken.
-        heap: the calls that were not taken, by due time.
-        foreign: (due time, key) of the calls that were skipped while this node had no majority. They were submitted at
+        heap: the calls that were not taken, by rank.
+        foreign: (rank, key) of the calls that were skipped while this node had no majority. They were submitted at
             other nodes, and a node without a majority runs only its own calls.
     """
 
@@ -66,7 +73,7 @@ class CallQueue:
         self._shared = shared
         self._ready: dict[TaskList, _Ready] = {}
         self.by_action: dict[tuple[ActorAddress, str], OrderedDict[EntryKey, int]] = {}
-        # For each due call: its key in `_ready`, its time in that heap, and its key in `by_action`.
+        # For each due call: its key in `_ready`, its rank in that heap, and its key in `by_action`.
         self._due: dict[EntryKey, tuple[TaskList, int, tuple[ActorAddress, str]]] = {}
         self._taken: set[EntryKey] = set()
         self._woken: dict[TaskList, None] = {}
@@ -95,8 +102,9 @@ class CallQueue:
             self._ready[task_list] = _Ready()
         ready = self._ready[task_list]
         ready.count += 1
-        ready.heap.put(key, order_ms)
-        self._due[key] = task_list, order_ms, group
+        rank = order_ms << _WRITE_TIME_BITS | self._calls.write_time_of(key)
+        ready.heap.put(key, rank)
+        self._due[key] = task_list, rank, group
         self._woken[task_list] = None
 
     def remove(self, key: EntryKey) -> None:
@@ -150,12 +158,12 @@ class CallQueue:
         """Hands out up to `most` due calls, oldest first. With `only_own`, only calls submitted at this node."""
         ready, now_ms = self._ready[task_list], self._kernel.agreed_ms
         while ready.foreign and not only_own:
-            order_ms, key = ready.foreign.pop()
+            rank, key = ready.foreign.pop()
             if key in self._due and key not in self._taken:
-                ready.heap.put(key, order_ms)
+                ready.heap.put(key, rank)
         found: list[ScheduledCall] = []
         while len(found) < most and (first := ready.heap.pop()) is not None:
-            order_ms, key = first
+            rank, key = first
             call = self._calls.find(key)
             if call is None:
                 continue
@@ -164,7 +172,7 @@ class CallQueue:
                 self.remove(key)
                 self._calls.schedule_call(due_ms, key)
             elif only_own and not self._is_own(key):
-                ready.foreign.append((order_ms, key))
+                ready.foreign.append((rank, key))
             else:
                 self._taken.add(key)
                 found.append(call._replace(actor=task_list.actor) if task_list.actor.parent else call)  # `move_applied`
@@ -181,8 +189,8 @@ class CallQueue:
         """Requeues a call that `take` has handed out, unless the call has been removed since."""
         if task.key in self._taken:
             self._taken.remove(task.key)
-            own_list, order_ms, _ = self._due[task.key]
-            self._ready[own_list].heap.put(task.key, order_ms)
+            own_list, rank, _ = self._due[task.key]
+            self._ready[own_list].heap.put(task.key, rank)
             if own_list != task_list:  # it was moved after its first failure
                 self._woken[own_list] = None
 

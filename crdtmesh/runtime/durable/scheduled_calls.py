@@ -21,14 +21,14 @@ from crdtmesh.crdts.core.scalars import pack_header, unpack_scalars
 from crdtmesh.crdts.core.values import PlainValue, decode, plain
 from crdtmesh.replication.outputs import EntryKey, EventRun
 from crdtmesh.replication.replica import Replica
-from crdtmesh.replication.state.durable_calls import is_block
+from crdtmesh.replication.state.durable_calls import is_block, is_outbox_call
 from crdtmesh.replication.state.packed_entry import PackedEntry
-from crdtmesh.replication.state.rows import single_write_in
+from crdtmesh.replication.state.rows import single_time_in, single_write_in
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress, address_in
 from crdtmesh.runtime.definition import MESH_SYSTEM
 from crdtmesh.runtime.durable.messages.source import DurableMessages
-from crdtmesh.runtime.durable.task import TIME_MS_MAX, ScheduledCall, due_time_of
+from crdtmesh.runtime.durable.task import TIME_MS_MAX, ScheduledCall, due_time_of, time_of
 from crdtmesh.runtime.state.durable_calls import CallKind, decode_details, mark_if_immediate
 
 __all__ = ["RECHECK_NS", "ScheduledCall", "ScheduledCalls", "is_client_call", "schedule_in"]
@@ -75,7 +75,7 @@ class ScheduledCalls:
         self._due: list[tuple[int, EntryKey]] = []
         self._calls: KeyedHeap[EntryKey] = KeyedHeap()
         for key in self.stored():
-            self._calls.put(key, due_time_of(key))
+            self.schedule_call(due_time_of(key), key)
 
     def stored(self) -> list[EntryKey]:
         """Returns the keys of all calls and jobs, without decoding them. Complexity: O(keys of the replica)."""
@@ -101,8 +101,9 @@ class ScheduledCalls:
         return key, result.event
 
     def schedule_call(self, at_ms: int, key: EntryKey) -> None:
-        """Sets the one time at which `due` yields a call's key, by the median of the voters' clocks."""
-        self._calls.put(key, at_ms)
+        """Sets the one time at which `due` yields a call's key, by the median of the voters' clocks; 0 for at once."""
+        # Calls without a delay get negative ranks, so that they are always due, and a backlog is yielded oldest first.
+        self._calls.put(key, at_ms or min(0, time_of(key) - TIME_MS_MAX))
 
     def unschedule_call(self, key: EntryKey) -> None:
         """Drops the due time of a call that has run, or was cancelled or replaced."""
@@ -121,7 +122,7 @@ class ScheduledCalls:
         return {key: at_ns for at_ns, key in self._again}
 
     def due(self, *, now_ns: int, now_ms: int) -> Iterator[EntryKey]:
-        """Removes and yields up to `SLICE` keys that are due.
+        """Removes and yields up to `SLICE` keys that are due, and the outbox calls of the last one's millisecond.
 
         A key that is also scheduled for later is yielded again then.
         """
@@ -131,6 +132,7 @@ class ScheduledCalls:
             left -= len(calls) or 1
             if calls:
                 yield from calls
+                yield from self._pop_simultaneous(calls[-1])
                 continue
             if self._due and self._due[0][0] <= now_ms:
                 heap, now = self._due, now_ms
@@ -143,9 +145,22 @@ class ScheduledCalls:
                 heappop(heap)
             yield key
 
+    def _pop_simultaneous(self, last: EntryKey) -> Iterator[EntryKey]:
+        """Removes and yields the outbox calls that were requested in the same millisecond as `last`.
+
+        Their keys do not show their order, so `CallQueue` needs them all before it hands out the first. Their number is
+        bounded, because the calls of a millisecond were also written together, which took far longer.
+        """
+        if not is_outbox_call(last) or due_time_of(last):
+            return
+        rank = time_of(last) - TIME_MS_MAX
+        while self._calls.next_due() == rank:
+            yield from self._calls.pop_due(rank, SLICE)
+
     def next_ms(self) -> int | None:
         """Returns the earliest due time in Unix milliseconds, or None if nothing is scheduled."""
-        call_ms = self._calls.next_due()
+        rank = self._calls.next_due()
+        call_ms = None if rank is None else max(0, rank)
         if not self._due:
             return call_ms
         other_ms, _ = self._due[0]
@@ -178,6 +193,19 @@ class ScheduledCalls:
         actor, action, _, _, _, _, *details = fields
         target = _target_in(actor, details[0] if details else None) if isinstance(action, str) else None
         return self.find(key) if target is None else ScheduledCall(key, target, action, "", b"", {}, None)
+
+    def write_time_of(self, key: EntryKey) -> int:
+        """Returns the packed hybrid time at which an outbox call was first stored; 0 for any other call.
+
+        That time increases with each write of a node, across shards and restarts.
+        """
+        view = self._replica.peek(key) if is_outbox_call(key) else None
+        if view is None:
+            return 0
+        if isinstance(view, PackedEntry) and (packed := single_time_in(view.row)) is not None:
+            return packed
+        time, _, _ = min(view.store.values())
+        return int(time)
 
     def clear(self, key: EntryKey, *, wall_ms: int) -> None:
         """Removes a task, if it is still stored.
