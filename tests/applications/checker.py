@@ -10,6 +10,7 @@ from typing import NamedTuple
 from tests.applications import causes
 from tests.applications.facts import Facts, facts_of
 from tests.applications.history import History, Reading, Unit
+from tests.applications.order import overtakings
 from tests.applications.program import (
     MESSAGES,
     NESTED,
@@ -234,4 +235,5 @@ def violations(application: Application, history: History) -> list[Violation]:
         if not causes.explains(application, history, each)
     ]
     found += [Violation(rule.__name__, each.unit, text) for rule in RULES for each in units for text in rule(each)]
+    found += [Violation("calls_start_in_order", unit, text) for unit, text in overtakings(list(units))]
     return found + [Violation("views_agree", None, text) for text in disagreements(application, history)]

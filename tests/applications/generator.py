@@ -80,7 +80,10 @@ class _Generator:
         works = tuple(self._work() for _ in range(self._rng.randint(6, 9)))
         if self._chance(0.3):
             works += (self._poll(),)
-        return Application(self._actors, works, self._operations(), self._nodes, self._has_small_limits, self._seed)
+        operations = self._operations()
+        if "races" not in self._without and self._chance(0.4):
+            works += (self._series(),)
+        return Application(self._actors, works, operations, self._nodes, self._has_small_limits, self._seed)
 
     def _chance(self, probability: float) -> bool:
         return self._rng.random() < probability
@@ -135,6 +138,17 @@ class _Generator:
         by = self._rng.choice([each for each in (*WITH_ID, *TASKS) if may_call(each, None, caller)])
         steps = (read, write, Fail(self._rng.choice(["error", "retry in 2s"])))
         return Work(Call(by, caller.name, self._action(caller), steps, Policy()), node=self._node())
+
+    def _series(self) -> Work:
+        """Returns work whose turns each send several durable or plain calls to one actor."""
+        sender, target = self._rng.choices(self._actors, k=2)
+        by = self._rng.choice(["durable", "durable", "one-way"])
+        write = (Write(),) if may_take(Write(), target) else ()
+        steps = [Call(by, target.name, self._action(target), write) for _ in range(3)]
+        if may_take(Write(), sender):
+            steps.append(Write())
+        call = Call("client", sender.name, self._action(sender), tuple(steps))
+        return Work(call, self._rng.choice([0, 12]), 2, self._node(), "together")
 
     def _action(self, actor: Actor) -> str:
         return f"{actor.name}{next(self._numbers)}"

@@ -6,6 +6,7 @@ from typing import NamedTuple
 from unittest import mock
 
 from crdtmesh.runtime import wiring
+from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
 from crdtmesh.runtime.turns import event_pipeline
 from crdtmesh.runtime.turns.late_attempts import LateAttempts
 from crdtmesh.runtime.turns.pending_routes import PendingRoutes
@@ -41,7 +42,12 @@ def route_of_finished_work_is_new() -> Iterator[None]:
         yield
 
 
+def calls_are_ordered_by_their_names() -> AbstractContextManager[object]:
+    return mock.patch.object(ScheduledCalls, "write_time_of", return_value=0)
+
+
 BUGS = (
+    Bug(calls_are_ordered_by_their_names, "durable_calls_of_a_turn_start_in_order"),
     Bug(event_id_has_the_ballot, "event_keeps_its_id_after_a_restart"),
     Bug(expiry_ignores_open_work, "expired_instance_keeps_the_pin_of_a_waiting_route"),
     Bug(route_of_a_nested_call_has_no_id, "route_behind_a_nested_call_is_applied_once"),

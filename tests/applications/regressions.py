@@ -239,4 +239,13 @@ REGRESSIONS = (
         ),
     ),
     Regression("read_behind_a_route_runs_again", "read_runs_again", READ_BEHIND_A_ROUTE),
+    Regression(
+        "durable_calls_of_a_turn_start_in_order",
+        "calls_start_in_order",
+        _one_work(
+            Call("client", "a", "a1", tuple(Call("durable", "z", f"z{number}") for number in range(6))),
+            Actor("a"),
+            Actor("z"),
+        ),
+    ),
 )

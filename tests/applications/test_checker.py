@@ -54,6 +54,26 @@ def test_state_must_have_what_its_writes_saw():
     assert ["state_is_whole"] == violated("client", run_of(1, saw=["a2.0#1"]), state=["a1.0#1"])
 
 
+@pytest.mark.parametrize(
+    ("by", "order", "is_violated"),
+    [
+        ("durable", "z1.0 z2.0 z1.1 z2.1", False),
+        ("durable", "z2.0 z1.0 z1.1 z2.1", True),
+        ("durable", "z1.0 z1.1 z2.0 z2.1", True),
+        ("one-way", "z1.0 z1.1 z2.0 z2.1", False),
+        ("one-way", "z2.0 z1.0 z1.1 z2.1", True),
+        ("delayed", "z2.0 z1.0 z1.1 z2.1", False),
+    ],
+)
+def test_durable_calls_keep_their_order_across_turns_and_plain_effects_within_a_turn(by, order, is_violated):
+    call = Call("client", "a", "a1", (Call(by, "z", "z1"), Call(by, "z", "z2")))
+    application = Application((Actor("a"), Actor("z")), (Work(call, copies=2),))
+    names = [name.split(".") for name in f"a1.0 a1.1 {order}".split()]
+    history = History([run_of(1, unit=Unit(action, int(copy))) for action, copy in names])
+
+    assert is_violated == ("calls_start_in_order" in {each.rule for each in violations(application, history)})
+
+
 def test_one_way_call_must_not_run_twice():
     assert ["runs_at_most_once"] == violated("one-way", run_of(1, "error"), run_of(2, "error"))
 
