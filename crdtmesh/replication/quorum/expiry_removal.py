@@ -6,6 +6,8 @@ a delay if the entry still exists. A duplicate removal is harmless. Driven by `R
 
 from typing import Final
 
+from crdtmesh.common.entry_keys import INSTANCE_SEPARATOR
+from crdtmesh.common.pacing import STARTS_PER_PASS_MAX
 from crdtmesh.replication.agreement.registers import REGISTER_TYPE
 from crdtmesh.replication.kernel import Kernel
 from crdtmesh.replication.outputs import EntryKey
@@ -16,7 +18,8 @@ from crdtmesh.replication.state.keyspace import shard_number
 from crdtmesh.replication.state.operation_ids import OPERATION_ID_MS
 from crdtmesh.replication.updates import Updates
 
-# Limit on the expired entries that one tick handles. A removal takes about 20 µs.
+# Limit on the expired entries that one tick handles. A removal takes about 20 µs. The state of an instance takes far
+# longer, because the runtime follows it, so those have a lower limit.
 _PER_TICK_MAX: Final = 256
 
 
@@ -45,6 +48,7 @@ class ExpiryRemoval:
         """Hides expired entries from readers, and removes the entries and operation ids whose removal is due."""
         expiry = self._expiry
         self._polls.tick(wall_ms)
+        instance_count = 0
         for _ in range(_PER_TICK_MAX):
             key = expiry.pop_due(wall_ms)
             if key is None:
@@ -52,6 +56,9 @@ class ExpiryRemoval:
             expires_ms, ids_rest_ms = expiry.expiring_ms(key), expiry.ids_rest_ms(key)
             if expires_ms is not None:
                 self._check_entry(key, expires_ms, wall_ms)
+                instance_count += INSTANCE_SEPARATOR in key.key
+                if instance_count == STARTS_PER_PASS_MAX:
+                    return
             elif ids_rest_ms is not None:
                 self._check_ids(key, ids_rest_ms, wall_ms)
 

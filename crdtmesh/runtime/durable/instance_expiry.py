@@ -40,6 +40,7 @@ from typing import Final, NamedTuple
 
 from crdtmesh.common.entry_keys import DEADLINE_PREFIX, INSTANCE_SEPARATOR
 from crdtmesh.common.keyed_heap import KeyedHeap
+from crdtmesh.common.pacing import LOADS_MAX, STARTS_PER_PASS_MAX
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.agreement.lifetime import UNLIMITED, Lifetime
 from crdtmesh.replication.errors import ReplicationError
@@ -51,6 +52,7 @@ from crdtmesh.runtime.address import ActorAddress, address_of, declared_as, stat
 from crdtmesh.runtime.definition import MESH_SYSTEM, OPAQUE_TYPE
 from crdtmesh.runtime.durable.held_values import is_needed
 from crdtmesh.runtime.durable.instance_deadlines import Deadline, InstanceDeadlines
+from crdtmesh.runtime.durable.parked_checks import ParkedChecks
 from crdtmesh.runtime.durable.scheduler import Scheduler
 from crdtmesh.runtime.durable.timer_registry import registered_actor
 from crdtmesh.runtime.errors import RuntimeRefusal
@@ -75,10 +77,10 @@ FALLBACK_NS: Final = 10_000_000_000
 # The monotonic clock stops while a machine sleeps, so a distant deadline is compared with the wall clock this often.
 _WAIT_MS_MAX: Final = 3_600_000
 
-# The instances that are checked at a time, which takes a few milliseconds, and the pause between such batches. The same
-# number limits the reads in flight.
+# The instances that are searched or queued at a time, which takes a few milliseconds, and the pause between such
+# batches. `common.pacing` limits the checks.
 _SLICE: Final = 128
-_PAUSE_NS: Final = 10_000_000
+_PAUSE_NS: Final = 3_000_000
 
 _READ_TIMEOUT_NS: Final = 5_000_000_000
 _MS_NS: Final = 1_000_000
@@ -138,8 +140,10 @@ class InstanceExpiry:
         self._reading: set[EntryKey] = set()
         # The instances whose deadline was removed while their template has no ttl. Each stays until its check.
         self._ended: set[EntryKey] = set()
-        # The instances that wait to be dated. A long partition or upgrade leaves many, so they share one timer.
-        self._undated: dict[EntryKey, None] = {}
+        self._undated = ParkedChecks(lambda _: self._can_date())
+        self._without_majority = ParkedChecks(lambda _: kernel.lease.is_current)
+        self._tombstones = ParkedChecks(self._may_remove_tombstone)
+        self._parked = (self._undated, self._without_majority, self._tombstones)
         self._unsearched: Iterator[EntryKey] | None = None
         # The expiry times that a release or a peer's rollback may have outdated.
         self._unreviewed: Iterator[EntryKey] | None = None
@@ -240,11 +244,14 @@ class InstanceExpiry:
         recorded_ms = self._instances.recorded_ms(instance)
         return recorded_ms is not None and recorded_ms < deleted_ms
 
+    def _may_remove_tombstone(self, state: EntryKey) -> bool:
+        # Without a majority, the removal marker may not have arrived.
+        return self._kernel.lease.is_current and not self._needs_tombstone(state)
+
     def _review_tombstone(self, instance: ActorAddress, state: EntryKey) -> None:
-        """Removes a tombstone that is no longer needed, or queues another check."""
-        self._replica.lease.want(self._kernel.now_ns)
-        if self._needs_tombstone(state) or not self._kernel.lease.is_current:  # the marker may not have arrived
-            self._queue(state, len(self._checks) * _PAUSE_NS)  # a long outage leaves many tombstones
+        """Removes a tombstone that is no longer needed, or parks its check until then."""
+        if not self._may_remove_tombstone(state):
+            self._park(self._tombstones, state)
             return
         with suppress(ReplicationError):
             self.forget(instance)
@@ -302,6 +309,10 @@ class InstanceExpiry:
         self._checks.put(state, due_ns)
         kernel.timers.arm_by(TimedTask.EXPIRE, due_ns)
 
+    def _park(self, parked: ParkedChecks, state: EntryKey) -> None:
+        parked.add(state)
+        self._kernel.timers.arm_by(TimedTask.EXPIRE, self._kernel.now_ns + CHECK_NS)
+
     def tick(self, *, now_ns: int) -> None:
         """Searches some of the entries that were stored at the start, and checks the instances that are due."""
         if self._was_rolled_back:
@@ -314,20 +325,26 @@ class InstanceExpiry:
                 self._unsearched = None
             for key in keys:
                 self.changed(key)
-        if self._undated and self._can_date():
-            for _ in range(min(_SLICE, len(self._undated))):
-                self._queue(self._undated.popitem()[0])
-        for state in self._checks.pop_due(now_ns, _SLICE - len(self._reading)):
+        for parked in self._parked:
+            for state in parked.take(_SLICE):
+                self._queue(state)
+        for state in self._checks.pop_due(now_ns, min(STARTS_PER_PASS_MAX, LOADS_MAX - len(self._reading))):
             self._check(state, is_confirmed=False)
 
     def next_ns(self) -> int | None:
         """Returns when to call `tick` next, or None."""
+        work_ns = self.next_work_ns()
+        if not any(self._parked):
+            return work_ns
+        poll_ns = self._kernel.now_ns + CHECK_NS
+        return poll_ns if work_ns is None else min(work_ns, poll_ns)
+
+    def next_work_ns(self) -> int | None:
+        """Like `next_ns`, without the poll of the parked checks."""
         soon_ns, due_ns = self._kernel.now_ns + _PAUSE_NS, self._checks.next_due()
-        if self._unsearched is not None or self._unreviewed is not None:
+        is_searching = self._unsearched is not None or self._unreviewed is not None
+        if is_searching or any(parked.can_resume() for parked in self._parked):
             return soon_ns
-        if self._undated:
-            dating_ns = soon_ns if self._can_date() else self._kernel.now_ns + CHECK_NS
-            due_ns = dating_ns if due_ns is None else min(due_ns, dating_ns)
         return None if due_ns is None else max(due_ns, soon_ns)
 
     def answered(self, event: TicketEvent) -> None:
@@ -346,6 +363,8 @@ class InstanceExpiry:
         kernel, instance = self._kernel, address_of(state.system, state.key)
         if self._replica.is_read_only or state in self._reading:
             return
+        for parked in self._parked:
+            parked.discard(state)
         step: _Step | None = None
         if not self._date(instance, state):
             step = self._leftover(instance, state) or self._compare(instance, state)
@@ -370,8 +389,7 @@ class InstanceExpiry:
             timeout_ns, now_ns = _READ_TIMEOUT_NS, kernel.now_ns
             self._replica.read_at(state, level=MAJORITY, ticket=_Read(state), timeout_ns=timeout_ns, now_ns=now_ns)
         else:
-            self._replica.lease.want(kernel.now_ns)
-            self._queue(state)
+            self._park(self._without_majority, state)
 
     def _can_date(self) -> bool:
         return self._replica.lifetimes.start_ms(self._kernel.wall_ms) is not None
@@ -384,8 +402,7 @@ class InstanceExpiry:
         if not needs_lifetime and (deadline is None or not deadline.undated_ttl_ms):
             return False
         if not self._can_date():
-            self._undated[state] = None
-            self._kernel.timers.arm_by(TimedTask.EXPIRE, self._kernel.now_ns + CHECK_NS)
+            self._park(self._undated, state)
         elif lifetime is not None and needs_lifetime:
             with suppress(ReplicationError):
                 self._store_lifetime(state, lifetimes.dated(state, lifetime, wall_ms=self._kernel.wall_ms))

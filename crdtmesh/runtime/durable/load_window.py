@@ -5,14 +5,11 @@ queue at the voters until they time out, along with the node's lease and its cli
 """
 
 from collections import OrderedDict
-from typing import Final
 
+from crdtmesh.common.pacing import LOADS_MAX
 from crdtmesh.runtime.durable.task import TaskList
 from crdtmesh.runtime.registry.phases import Phase
 from crdtmesh.runtime.registry.records import Activation, Turn
-
-LOADS_MAX: Final = 32
-"""The most loads in flight for tasks. With their turns, they take about 40 ms of CPU time at each voter."""
 
 
 class LoadWindow:
