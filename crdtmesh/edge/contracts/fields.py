@@ -59,6 +59,8 @@ def _value(field: FieldDescriptor, text: str) -> Any:
     if kind == f"{GOOGLES}FieldMask":
         # In JSON a FieldMask uses camel case. A query may also use the snake case names of the `.proto` file.
         return re.sub("_([a-z])", lambda found: found[1].upper(), text)
+    if field.type == FieldDescriptor.TYPE_BYTES or kind == f"{GOOGLES}BytesValue":
+        return text.replace(" ", "+")  # decoding a query has made a space of base64's +, which protobuf would skip
     is_boolean = field.cpp_type == FieldDescriptor.CPPTYPE_BOOL or kind == f"{GOOGLES}BoolValue"
     return _BOOLEANS.get(text.lower(), text) if is_boolean else text
 

@@ -8,6 +8,7 @@ from typing import Any
 from urllib.parse import parse_qsl
 
 import pytest
+from google.protobuf import any_pb2
 from google.protobuf.any_pb2 import Any as Any_
 from google.protobuf.json_format import MessageToDict
 
@@ -373,3 +374,10 @@ def test_invalid_time_is_reported_with_its_value(tmp_path: Path) -> None:
 
     with pytest.raises(ValueError, match=r"got '2026-12-22T10:00:00 01:00'; write its \+ as %2B"):
         put_text(texts, kind, "at", "2026-12-22T10:00:00 01:00")
+
+
+def test_plus_in_the_bytes_of_a_query_keeps_its_meaning() -> None:
+    texts: dict[str, object] = {}
+    for name, text in parse_qsl("value=+b+defg+&type_url=a+b"):
+        put_text(texts, any_pb2.Any.DESCRIPTOR, name, text)
+    assert {"value": "+b+defg+", "type_url": "a b"} == texts
