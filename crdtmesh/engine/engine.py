@@ -416,13 +416,16 @@ class Engine:
         while self.runtime.has_tasks(host):  # noqa: ASYNC110 - as in `finish_jobs`
             await asyncio.sleep(0.05)
 
-    async def drain(self) -> None:
+    async def drain(self, left_s: float = 0.0) -> None:
         """Refuses new calls, ends all watches, and waits until the calls in flight have their replies.
 
         Then ends all topic subscriptions, even if the wait is cancelled because it took too long.
+
+        Args:
+            left_s: what remains of the drain timeout.
         """
         self.watches.close()
-        self.runtime.drain()
+        self.woken().drain(int(left_s * 1_000))
         self.replica.retire()
         self.wake()
         try:

@@ -41,7 +41,8 @@ class GracePeriod:
 
     async def wait_for_calls(self, engine: Engine) -> bool:
         """Drains the engine. Returns False if calls were still in flight when the time was up."""
-        return await self._wait(engine.drain(), max(self._left_s(), min(self._timeout_s, CALLS_TIMEOUT_S_MIN)))
+        left_s = self._left_s()
+        return await self._wait(engine.drain(left_s), max(left_s, min(self._timeout_s, CALLS_TIMEOUT_S_MIN)))
 
     def _left_s(self) -> float:
         if self._until_s is None:

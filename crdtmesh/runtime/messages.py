@@ -146,6 +146,7 @@ class CallFailure(NamedTuple):
         is_final: stored work must not be retried.
         is_unreadable: the host cannot read the state or the argument, so stored work waits for another host.
         status: the `StreamItem` of a contract's error status that a handler has raised; see `StatusCodec`.
+        grpc_status: the code of a status that a handler has raised in any other call. Only the caller uses it.
 
     At most one of `refusal`, `is_final` and `is_unreadable` is set.
     """
@@ -159,6 +160,7 @@ class CallFailure(NamedTuple):
     is_final: bool = False
     is_unreadable: bool = False
     status: bytes = b""
+    grpc_status: str = ""
 
 
 STREAM_ITEM: Final = "type.googleapis.com/crdtmesh.v1.StreamItem"

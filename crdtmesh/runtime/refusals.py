@@ -25,6 +25,8 @@ REFUSAL_CHARS_MAX: Final = 1_024
 It must fit into gRPC trailers, which clients limit to 8 KiB in all.
 """
 
+_GRPC_STATUS_CHARS_MAX: Final = len("failed_precondition")
+
 # The marks of a failure's flags. That of an invalid argument follows any other mark.
 _FINAL: Final = "\x1e"
 _UNREADABLE: Final = "\x1d"
@@ -77,7 +79,9 @@ def for_caller(failure: CallFailure) -> CallFailure:
     elif refusal_reason(failure) == _NO_RIGHTS:
         # Overspending a bounded counter gives this code for a direct update, so a handler gets it too.
         code = ErrorCode.INVALID_OPERATION
-    return CallFailure(failure.id, code, failure.outcome, failure.message, failure.refusal, is_invalid_argument)
+    return failure._replace(
+        code=code, is_invalid_argument=is_invalid_argument, is_final=False, is_unreadable=False, status=b""
+    )
 
 
 def within_limits(failure: CallFailure) -> CallFailure:
@@ -91,7 +95,12 @@ def within_limits(failure: CallFailure) -> CallFailure:
     is_final = failure.is_final and not (failure.refusal or failure.is_unreadable)
     has_mark = bool(refusal) or is_final or failure.is_unreadable
     chars_max = HANDLER_MESSAGE_CHARS_MAX - len(refusal) - has_mark
-    return failure._replace(message=failure.message[:chars_max], refusal=refusal, is_final=is_final)
+    return failure._replace(
+        message=failure.message[:chars_max],
+        refusal=refusal,
+        is_final=is_final,
+        grpc_status=failure.grpc_status[:_GRPC_STATUS_CHARS_MAX],
+    )
 
 
 def encoded(failure: CallFailure) -> str:

@@ -361,6 +361,11 @@ class Runtime:
             self._outbox.record_result(turn, *answer[1:])
         return self._turns.results.large_update(turn, answer[3])
 
+    def host_draining(self, host: HostId, left_ms: int) -> None:
+        """Records what remains of a host's drain timeout. Call it before `host_finishing` and `host_leaving`."""
+        if (record := self._hosts.get(host)) is not None:
+            record.drain_ends_ns = self._kernel.now_ns + left_ms * 1_000_000
+
     def host_finishing(self, host: HostId) -> None:
         """Marks a host as shutting down: it gets no new jobs, and only turns that no other local host can run."""
         if (record := self._hosts.get(host)) is not None:
@@ -873,13 +878,17 @@ class Runtime:
             self.turnless.promote()
             self._router.cancellation.fail_waiting(refusal)
 
-    def drain(self) -> None:
-        """Refuses new calls of clients and peers from now on. Calls that were already accepted run to completion."""
+    def drain(self, left_ms: int = 0) -> None:
+        """Refuses new calls of clients and peers from now on. Calls that were already accepted run to completion.
+
+        Args:
+            left_ms: what remains of the drain timeout. Response streams end before then.
+        """
         self.finish_tasks()
         self.turnless.promote()
         self._router.is_draining = True
         self._shared_calls.tick(now_ns=self._kernel.now_ns)
-        self._router.cancellation.end_streams()
+        self._router.cancellation.end_streams(self._kernel.now_ns + left_ms * 1_000_000)
         self.jobs.drain()
         self._rights.stop()
 

@@ -96,10 +96,13 @@ class CallError(SdkError):
         outcome: "not_applied", or "unknown" if the call may have taken effect.
         token: for a state change whose outcome is unknown, the token that a later read has to wait for to see the
             change. A `Session` keeps the token.
+        grpc_status: the code of the `StatusError` with which the called action failed, such as "not_found"; otherwise
+            empty. The error of a job never has one.
     """
 
     code: ClassVar[str] = "unspecified"
     token = ""
+    grpc_status = ""
 
     def __init__(self, message: str, *, outcome: Outcome = "unknown") -> None:
         super().__init__(message)
@@ -326,7 +329,7 @@ def as_sdk_error(error: crdt_errors.InvalidOperation) -> InvalidOperation:
     return kind(str(error), outcome="not_applied")
 
 
-def error_for(code: str, message: str, outcome: Outcome, refusal: str = "") -> CallError:
+def error_for(code: str, message: str, outcome: Outcome, refusal: str = "", grpc_status: str = "") -> CallError:
     """Returns the exception for a failure that a node reported.
 
     Args:
@@ -334,10 +337,14 @@ def error_for(code: str, message: str, outcome: Outcome, refusal: str = "") -> C
         message: shown as it is.
         outcome: whether the call may have taken effect, as the node says.
         refusal: reason and values of a refusal, as JSON; empty for other failures.
+        grpc_status: the code of the handler's `StatusError`, if any.
     """
     if refusal and code == InsufficientRights.code:
         cause = str(json.loads(refusal)["values"].get("cause"))
         return _RIGHTS_CLASSES.get(cause, InsufficientRights)._received(message, outcome, refusal)
     if refusal:
         return Refused._received(message, outcome, refusal)
-    return _CLASSES.get(code, CallError)(message, outcome=outcome)
+    error = _CLASSES.get(code, CallError)(message, outcome=outcome)
+    if grpc_status:
+        error.grpc_status = grpc_status
+    return error

@@ -377,7 +377,7 @@ class ActorTestKit:
             )
         except CallError as error:
             message = str(error) if _ROUTE_FAILED in str(error) else f"actor {call.actor}{_ROUTE_FAILED}{error}"
-            raise error_for(error.code, message, "unknown", getattr(error, "refusal", "")) from None
+            raise error_for(error.code, message, "unknown", getattr(error, "refusal", ""), error.grpc_status) from None
 
     def _record(
         self,
@@ -516,7 +516,9 @@ class ActorTestKit:
                 if (answer := self._close_turn(failed.turn)[1]) is not None:
                     code = ErrorCode.UNKNOWN_ACTION if failed.unknown_action else ErrorCode.HANDLER_ERROR
                     outcome = Outcome.UNKNOWN if failed.is_outcome_unknown else Outcome.NOT_APPLIED
-                    failure = CallFailure(failed.turn, code, outcome, failed.message, failed.refusal)
+                    failure = CallFailure(
+                        failed.turn, code, outcome, failed.message, failed.refusal, grpc_status=failed.grpc_status
+                    )
                     answer.set_exception(_error_of(within_limits(failure)))
 
     def _delete(self, instance: ActorRef) -> None:
@@ -575,4 +577,5 @@ def _error_of(failure: CallFailure) -> CallError:
         failure.message,
         "unknown" if failure.outcome is Outcome.UNKNOWN else "not_applied",
         failure.refusal,
+        failure.grpc_status,
     )

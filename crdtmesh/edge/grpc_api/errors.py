@@ -66,6 +66,7 @@ def failure_to_proto(failure: CallFailure) -> actors_pb2.CallFailure:
         message=failure.message,
         refusal=failure.refusal,
         is_invalid_argument=failure.is_invalid_argument,
+        grpc_status=failure.grpc_status,
     )
 
 

@@ -265,6 +265,8 @@ class HostStream:
         if batch.steps:
             steps = [(step.turn, step.fraction, step.text) for step in batch.steps]
             self._engine.woken().jobs.report_progress(host, steps)
+        if batch.finishing or batch.leaving:
+            self._engine.woken().host_draining(host, batch.drain_left_ms)
         if batch.finishing:
             self._engine.woken().host_finishing(host)
         if batch.failures:
@@ -506,6 +508,7 @@ def _failure(failed: actors_pb2.TurnFailure) -> CallFailure:
         is_invalid_argument=failed.is_invalid_argument,
         is_final=failed.is_final,
         is_unreadable=failed.is_unreadable,
+        grpc_status=failed.grpc_status,
     )
 
 

@@ -164,4 +164,12 @@ def _failure(failure: actors_pb2.CallFailure) -> CallFailure:
     except ValueError:  # the other mesh runs a later version
         code = ErrorCode.HANDLER_ERROR
     outcome = Outcome.NOT_APPLIED if int(failure.outcome) == Outcome.NOT_APPLIED else Outcome.UNKNOWN
-    return CallFailure(failure.id, code, outcome, failure.message, failure.refusal, failure.is_invalid_argument)
+    return CallFailure(
+        failure.id,
+        code,
+        outcome,
+        failure.message,
+        failure.refusal,
+        failure.is_invalid_argument,
+        grpc_status=failure.grpc_status,
+    )

@@ -100,6 +100,7 @@ class Turn:
         queued_ns: when it first reached an activation. It keeps this time if it is routed again.
         sent_ns: when it was sent to its host, if other calls were waiting for that host; otherwise 0.
         peer: the peer to which it was routed, if any.
+        forwarded_ns: when it was routed to that peer.
         is_one_way: no client waits for its outcome. Its timeout restarts when it is dispatched.
         is_existing_only: it is refused if its instance does not exist.
         is_void: the host's result will be discarded, because the turn saw the changes of an earlier turn that the node
@@ -146,6 +147,7 @@ class Turn:
     queued_ns = 0
     sent_ns = 0
     peer: "Peer | None" = None
+    forwarded_ns = 0
     is_one_way = False
     is_existing_only = False
     is_void = False
@@ -587,6 +589,7 @@ class Host:
         chains_turns: it gives a turn back if the turn's predecessor has not succeeded.
         window_max: the most turns of one actor that it may have in flight.
         is_finishing: the host or its node is shutting down, so the host gets no new jobs.
+        drain_ends_ns: the end of its own drain timeout; None until it has announced its shutdown.
         takes_tasks: False once the host is leaving, and gets no further durable call or message.
     """
 
@@ -599,6 +602,7 @@ class Host:
         "chains_turns",
         "concurrent",
         "definitions",
+        "drain_ends_ns",
         "id",
         "is_finishing",
         "keeps_state",
@@ -613,6 +617,7 @@ class Host:
     def __init__(self, host_id: HostId, *, keeps_state: bool, window_max: int) -> None:
         self.id = host_id
         self.is_finishing = False
+        self.drain_ends_ns: int | None = None
         self.takes_tasks = True
         self.keeps_state = keeps_state
         self.applies_parts = False

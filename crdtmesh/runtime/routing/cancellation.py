@@ -68,9 +68,9 @@ class CallCancellation:
             self._end(turn, ErrorCode.TIMEOUT, message + self._absence_note(turn.actor))
         self._resume_unblocked()
 
-    def end_streams(self) -> None:
+    def end_streams(self, drain_ends_ns: int) -> None:
         """Ends all response streams soon, including those that this node forwards."""
-        open_streams.cut_short(self._live.values(), self._deadlines, self._kernel.now_ns)
+        open_streams.cut_short(self._live.values(), self._deadlines, self._kernel.now_ns, drain_ends_ns)
 
     def fail_waiting(self, message: str) -> None:
         """Ends the calls for which clients and peers wait, because the store does not work. They may still commit."""

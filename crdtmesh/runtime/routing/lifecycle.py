@@ -318,14 +318,16 @@ class Lifecycle:
         for activation in list(host.activations.values()):
             self._move(activation, now_ns)
         for group in host.concurrent.values():  # a stream outlives an activation that was stopped
-            open_streams.cut_short([turn for own in group for turn in own.in_flight], self._turns.deadlines, now_ns)
+            steps = [turn for own in group for turn in own.in_flight]
+            open_streams.cut_short(steps, self._turns.deadlines, now_ns, host.drain_ends_ns)
 
     def _move(self, activation: Activation, now_ns: int) -> None:
         """Ends an activation once its turns in flight have finished. Its queued calls are then routed again."""
         if activation.phase is Phase.COLD:
             # It was just evicted, to make room for the rerouted calls of another activation.
             return
-        open_streams.cut_short([*activation.in_flight, *activation.overlapping.values()], self._turns.deadlines, now_ns)
+        running = [*activation.in_flight, *activation.overlapping.values()]
+        open_streams.cut_short(running, self._turns.deadlines, now_ns, activation.host.drain_ends_ns)
         activation.transition(LifecycleEvent.REDEFINED)
         if not activation.in_flight:
             self._turns.drained.append(activation)

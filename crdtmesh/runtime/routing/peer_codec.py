@@ -6,6 +6,9 @@
 `names` is the string table, and `action` and `type_url` hold indices into it. `actor` holds indices into `actors`, a
 list of [system, name, parent]. Each item of `extras` is [index of the call, metadata, caller or nil, hops], and each
 item of `failures` is [id, code, outcome, message]. Anything else is rejected, so a new layout needs a new version.
+
+If any failure has a `grpc_status`, the table of a batch of replies ends with one further string for each failure: its
+status. Nodes before 0.9.0 ignore strings to which no index refers, whereas they would reject another column.
 """
 
 from collections.abc import Sequence
@@ -104,8 +107,10 @@ def encode_replies(columns: ReplyColumns) -> bytes:
     names: dict[str, int] = {}
     type_column = [names.setdefault(type_url, len(names)) for type_url in columns.type_urls]
     failures = [[item.id, int(item.code), int(item.outcome), encoded(item)] for item in columns.failures]
+    statuses = [item.grpc_status for item in columns.failures]
+    table = [*names, *statuses] if any(statuses) else list(names)
     packed: bytes = msgpack.packb(
-        [VERSION, REPLIES, list(names), columns.ids, type_column, columns.payloads, failures],
+        [VERSION, REPLIES, table, columns.ids, type_column, columns.payloads, failures],
         unicode_errors="surrogatepass",
     )
     return packed
@@ -194,7 +199,10 @@ def _replies(message: list[Any]) -> PeerReplies:
     if not len(ids) == len(type_url) == len(payloads):
         raise Malformed("columns of different lengths")
     replies = list(zip(ids, map(names.__getitem__, type_url), payloads, strict=True))
-    return PeerReplies(replies, [_failure(item) for item in _list(failures)])
+    failed = [_failure(item) for item in _list(failures)]
+    if failed and len(statuses := names[max(type_url, default=-1) + 1 :]) == len(failed):
+        failed = [each._replace(grpc_status=status) for each, status in zip(failed, statuses, strict=True)]
+    return PeerReplies(replies, failed)
 
 
 def _address(item: Any) -> ActorAddress:

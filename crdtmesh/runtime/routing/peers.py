@@ -131,6 +131,7 @@ class PeerCalls:
             self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, message)
             return
         turn.peer = peer
+        turn.forwarded_ns = self._kernel.now_ns
         self._name_caller(turn)
         peer.unsent.append(turn)
         self._mark(peer)

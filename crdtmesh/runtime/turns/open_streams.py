@@ -24,6 +24,12 @@ STEPS_MAX: Final = 8_192
 GRACE_NS: Final = 1_000_000_000
 """How long the step of an ending stream may still run. It may be working on the stream's last response."""
 
+OPENING_AGE_NS_MAX: Final = 15_000_000_000
+"""The age until which an opening step may run. It may be computing a report, or waiting forever for a first event."""
+
+LEAVE_NS: Final = 1_500_000_000
+"""The end of a drain timeout that is reserved for cancelling handlers, and for their host's exit."""
+
 ENDED: Final = "the stream has ended, because its actor moves, or its host or node shuts down; call again"
 
 
@@ -40,12 +46,25 @@ def refusal(host: Host, turn: Turn) -> CallFailure | None:
     return not_applied(ErrorCode.MAILBOX_FULL, message)
 
 
-def cut_short(turns: Iterable[Turn], deadlines: Deadlines, now_ns: int) -> None:
-    """Makes the steps among these turns fail with `ENDED` after `GRACE_NS`, which also cancels their handlers."""
-    until_ns = now_ns + GRACE_NS
+def cut_short(turns: Iterable[Turn], deadlines: Deadlines, now_ns: int, drain_ends_ns: int | None) -> None:
+    """Makes the steps among these turns fail with `ENDED` soon, which also cancels their handlers.
+
+    Args:
+        drain_ends_ns: the end of the drain timeout of their host or node; None if only their actor moves.
+    """
     for turn in turns:
         can_stream = turn.activation is None or turn.activation.host.keeps_state  # Spawn's hosts send one response
-        if can_stream and turn.is_stream_step and turn.deadline_ns > until_ns:
+        if not (can_stream and turn.is_stream_step):
+            continue
+        until_ns = now_ns + GRACE_NS
+        if not is_later_step(turn):
+            until_ns = max(until_ns, _opening_ends_ns(turn, drain_ends_ns))
+        if turn.deadline_ns > until_ns:
             turn.is_cut_short = True
             turn.deadline_ns = until_ns
             deadlines.add(until_ns, turn.number)
+
+
+def _opening_ends_ns(turn: Turn, drain_ends_ns: int | None) -> int:
+    ends_ns = (turn.queued_ns or turn.forwarded_ns) + OPENING_AGE_NS_MAX
+    return ends_ns if drain_ends_ns is None else min(ends_ns, drain_ends_ns - LEAVE_NS)

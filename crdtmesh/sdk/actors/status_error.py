@@ -43,8 +43,8 @@ class StatusError(Exception):
         raise StatusError("not_found", f"no item {name!r}")
 
     Raising it rolls the turn back, like any exception. Returning or yielding it commits the turn and its effects. A
-    caller that does not use the contract gets a `HandlerError` with the code and message, and the turn is then always
-    rolled back.
+    caller that does not use the contract gets a `HandlerError` with the code as its `grpc_status`, and the turn is
+    then always rolled back.
 
     Attributes:
         code: the gRPC status code.

@@ -83,6 +83,7 @@ class Answers:
         is_unreadable: bool = False,
         is_invalid_argument: bool = False,
         is_outcome_unknown: bool = False,
+        grpc_status: str = "",
     ) -> None:
         """Queues the failure of a turn. `refusal` is the machine-readable reason if the handler raised `Refused`."""
         text = message if len(message) <= _MESSAGE_CHARS_MAX else message[: _MESSAGE_CHARS_MAX - 1] + "…"
@@ -98,6 +99,7 @@ class Answers:
                 is_unreadable=is_unreadable,
                 is_invalid_argument=is_invalid_argument,
                 is_outcome_unknown=is_outcome_unknown,
+                grpc_status=grpc_status,
             )
         )
 

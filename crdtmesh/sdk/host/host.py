@@ -151,7 +151,7 @@ class Host:
             self._entering.reschedule(0)
         session = self._session
         if session is not None:
-            session.drain()
+            session.drain(self._drain_timeout_s)
             asyncio.get_running_loop().call_later(self._drain_timeout_s, _end_session, session, LEAVE_TIMEOUT_S)
 
     def stop_now(self) -> None:

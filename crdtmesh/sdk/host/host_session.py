@@ -105,6 +105,7 @@ class HostSession:
         # Whether `_write` is sending turn results. Newer results must wait, because the node relies on their order.
         self._is_writing = False
         self._is_draining = False
+        self._drain_ends_s = 0.0
         self._awaits_jobs = True
         self._is_finishing = False
         self._is_leaving = False
@@ -142,12 +143,13 @@ class HostSession:
                 await asyncio.wait([writer])
             await self._turns.close()
 
-    def drain(self) -> None:
+    def drain(self, timeout_s: float) -> None:
         """Lets running jobs finish, then asks for no more turns, answers those in flight, and ends the stream.
 
         While jobs run, the host takes no new jobs but serves other turns, because a job may call its actors.
         """
         self._is_draining = True
+        self._drain_ends_s = self._now_s() + timeout_s
         self._turns.shutdown.set()
         self._wake()
 
@@ -300,15 +302,16 @@ class HostSession:
 
     async def _announce(self, *, may_leave: bool) -> None:
         """Tells the node which stage of its shutdown this host has reached."""
+        left_ms = int(min(max(0.0, self._drain_ends_s - self._now_s()) * 1_000, 2**32 - 1))
         if may_leave:
             self._is_leaving = True
             if not self._calls.run:  # a node that sends its run id confirms, once the running messages have ended
                 asyncio.get_running_loop().call_later(LEAVE_TIMEOUT_S, self._leave)
-            await self._call.write(pb.HostBatch(leaving=True))
+            await self._call.write(pb.HostBatch(leaving=True, drain_left_ms=left_ms))
         elif not self._is_finishing:
             self._is_finishing = True
             logs.event(log, logging.INFO, "host.finishing_jobs", count=len(self._turns.jobs))
-            await self._call.write(pb.HostBatch(finishing=True))
+            await self._call.write(pb.HostBatch(finishing=True, drain_left_ms=left_ms))
 
     def _answer(self) -> None:
         """Sends queued turn results immediately if that needs no waiting, and otherwise wakes `_write`."""

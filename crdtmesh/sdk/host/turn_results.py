@@ -119,6 +119,7 @@ class TurnResults:
                 is_final=is_final,
                 is_invalid_argument=is_invalid_argument,
                 is_outcome_unknown=_is_outcome_unknown(error),
+                grpc_status=error.code if isinstance(error, StatusError) else "",
             )
         else:
             self._answers.add(turn, *payloads.encode(item), b"")

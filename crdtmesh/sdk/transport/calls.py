@@ -250,7 +250,7 @@ class Calls:
         for failure in batch.failures:
             call = self._sent.pop(failure.id, None)
             code, outcome = error_code(failure.code), outcome_of(failure.outcome)
-            error = error_for(code, failure.message, outcome, failure.refusal)
+            error = error_for(code, failure.message, outcome, failure.refusal, failure.grpc_status)
             is_refused = is_refused_while_draining(error)
             if is_refused_for_store(error):
                 if failure.id == NOTICE_ID and leave():

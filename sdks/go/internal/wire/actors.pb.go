@@ -552,8 +552,10 @@ type CallFailure struct {
 	Refusal string `protobuf:"bytes,5,opt,name=refusal,proto3" json:"refusal,omitempty"`
 	// As in `TurnFailure`. It is set only for the action that a client has called and waits for.
 	IsInvalidArgument bool `protobuf:"varint,6,opt,name=is_invalid_argument,json=isInvalidArgument,proto3" json:"is_invalid_argument,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// As in `TurnFailure`. It is not stored with the outcome of a job.
+	GrpcStatus    string `protobuf:"bytes,7,opt,name=grpc_status,json=grpcStatus,proto3" json:"grpc_status,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CallFailure) Reset() {
@@ -628,6 +630,13 @@ func (x *CallFailure) GetIsInvalidArgument() bool {
 	return false
 }
 
+func (x *CallFailure) GetGrpcStatus() string {
+	if x != nil {
+		return x.GrpcStatus
+	}
+	return ""
+}
+
 // From host to node.
 type HostBatch struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -654,6 +663,8 @@ type HostBatch struct {
 	// The host is shutting down and wants no new jobs. It still gets other turns, because its running jobs may call its actors.
 	// It sends `leaving` after the answer of its last job, or when its drain timeout is over.
 	Finishing bool `protobuf:"varint,12,opt,name=finishing,proto3" json:"finishing,omitempty"`
+	// With `finishing` or `leaving`: the milliseconds that remain of the drain timeout. The node ends streams before then.
+	DrainLeftMs uint32 `protobuf:"varint,123,opt,name=drain_left_ms,json=drainLeftMs,proto3" json:"drain_left_ms,omitempty"`
 	// With `register`: the process id of the node that has started this host, or 0. That node is ready only while it has the host.
 	NodePid uint32 `protobuf:"varint,20,opt,name=node_pid,json=nodePid,proto3" json:"node_pid,omitempty"`
 	// With `register`: the variable `_CRDTMESH_COMMAND_ID`, by which a node recognises the host of a `--host-command`.
@@ -798,6 +809,13 @@ func (x *HostBatch) GetFinishing() bool {
 		return x.Finishing
 	}
 	return false
+}
+
+func (x *HostBatch) GetDrainLeftMs() uint32 {
+	if x != nil {
+		return x.DrainLeftMs
+	}
+	return 0
 }
 
 func (x *HostBatch) GetNodePid() uint32 {
@@ -1263,8 +1281,10 @@ type TurnFailure struct {
 	// Set if the handler did not catch the error of a call whose outcome is unknown. The turn is rolled back, but that
 	// call may have taken effect, so the caller gets the outcome `unknown`.
 	IsOutcomeUnknown bool `protobuf:"varint,14,opt,name=is_outcome_unknown,json=isOutcomeUnknown,proto3" json:"is_outcome_unknown,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The code of the status error with which the handler failed outside a contract's call, such as `not_found`.
+	GrpcStatus    string `protobuf:"bytes,15,opt,name=grpc_status,json=grpcStatus,proto3" json:"grpc_status,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TurnFailure) Reset() {
@@ -1365,6 +1385,13 @@ func (x *TurnFailure) GetIsOutcomeUnknown() bool {
 		return x.IsOutcomeUnknown
 	}
 	return false
+}
+
+func (x *TurnFailure) GetGrpcStatus() string {
+	if x != nil {
+		return x.GrpcStatus
+	}
+	return ""
 }
 
 // From node to host. Within a batch releases come first, then states, then turns.
@@ -4761,14 +4788,16 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\ttemplates\x18\x14 \x03(\v2&.crdtmesh.v1.ReplyBatch.TemplatesEntryR\ttemplates\x1a<\n" +
 	"\x0eTemplatesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xdd\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xfe\x01\n" +
 	"\vCallFailure\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12*\n" +
 	"\x04code\x18\x02 \x01(\x0e2\x16.crdtmesh.v1.ErrorCodeR\x04code\x12.\n" +
 	"\aoutcome\x18\x03 \x01(\x0e2\x14.crdtmesh.v1.OutcomeR\aoutcome\x12\x18\n" +
 	"\amessage\x18\x04 \x01(\tR\amessage\x12\x18\n" +
 	"\arefusal\x18\x05 \x01(\tR\arefusal\x12.\n" +
-	"\x13is_invalid_argument\x18\x06 \x01(\bR\x11isInvalidArgument\"\xb4\a\n" +
+	"\x13is_invalid_argument\x18\x06 \x01(\bR\x11isInvalidArgument\x12\x1f\n" +
+	"\vgrpc_status\x18\a \x01(\tR\n" +
+	"grpcStatus\"\xd8\a\n" +
 	"\tHostBatch\x126\n" +
 	"\bregister\x18\x01 \x01(\v2\x1a.spawn.RegistrationRequestR\bregister\x120\n" +
 	"\bbindings\x18\x02 \x03(\v2\x14.crdtmesh.v1.BindingR\bbindings\x12\x12\n" +
@@ -4782,7 +4811,8 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\aschemas\x18\n" +
 	" \x03(\v2\x19.crdtmesh.v1.ActionSchemaR\aschemas\x12*\n" +
 	"\x05steps\x18\v \x03(\v2\x14.crdtmesh.v1.JobStepR\x05steps\x12\x1c\n" +
-	"\tfinishing\x18\f \x01(\bR\tfinishing\x12\x19\n" +
+	"\tfinishing\x18\f \x01(\bR\tfinishing\x12\"\n" +
+	"\rdrain_left_ms\x18{ \x01(\rR\vdrainLeftMs\x12\x19\n" +
 	"\bnode_pid\x18\x14 \x01(\rR\anodePid\x12\x1d\n" +
 	"\n" +
 	"command_id\x18\x15 \x01(\tR\tcommandId\x12#\n" +
@@ -4824,7 +4854,7 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\v2\x14.google.protobuf.AnyR\x05value\"T\n" +
 	"\x10HistoryBeginning\x12\x14\n" +
 	"\x05place\x18\x01 \x01(\x04R\x05place\x12*\n" +
-	"\x05state\x18\x02 \x01(\v2\x14.google.protobuf.AnyR\x05state\"\xd9\x02\n" +
+	"\x05state\x18\x02 \x01(\v2\x14.google.protobuf.AnyR\x05state\"\xfa\x02\n" +
 	"\vTurnFailure\x12\x12\n" +
 	"\x04turn\x18\x01 \x01(\x04R\x04turn\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12%\n" +
@@ -4836,7 +4866,9 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"isReturned\x12#\n" +
 	"\ris_unreadable\x18\a \x01(\bR\fisUnreadable\x12.\n" +
 	"\x13is_invalid_argument\x18\r \x01(\bR\x11isInvalidArgument\x12,\n" +
-	"\x12is_outcome_unknown\x18\x0e \x01(\bR\x10isOutcomeUnknown\"\x82\a\n" +
+	"\x12is_outcome_unknown\x18\x0e \x01(\bR\x10isOutcomeUnknown\x12\x1f\n" +
+	"\vgrpc_status\x18\x0f \x01(\tR\n" +
+	"grpcStatus\"\x82\a\n" +
 	"\tTurnBatch\x12;\n" +
 	"\n" +
 	"registered\x18\x01 \x01(\v2\x1b.spawn.RegistrationResponseR\n" +

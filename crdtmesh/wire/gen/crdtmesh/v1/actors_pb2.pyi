@@ -110,23 +110,25 @@ class ReplyBatch(_message.Message):
     def __init__(self, bindings: _Optional[_Iterable[_Union[Binding, _Mapping]]] = ..., id: _Optional[_Iterable[int]] = ..., type_url: _Optional[_Iterable[int]] = ..., payload: _Optional[_Iterable[bytes]] = ..., failures: _Optional[_Iterable[_Union[CallFailure, _Mapping]]] = ..., part: _Optional[bytes] = ..., has_more_parts: _Optional[bool] = ..., repeats: _Optional[_Iterable[int]] = ..., missing_results: _Optional[_Iterable[int]] = ..., templates: _Optional[_Mapping[int, str]] = ...) -> None: ...
 
 class CallFailure(_message.Message):
-    __slots__ = ("id", "code", "outcome", "message", "refusal", "is_invalid_argument")
+    __slots__ = ("id", "code", "outcome", "message", "refusal", "is_invalid_argument", "grpc_status")
     ID_FIELD_NUMBER: _ClassVar[int]
     CODE_FIELD_NUMBER: _ClassVar[int]
     OUTCOME_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     REFUSAL_FIELD_NUMBER: _ClassVar[int]
     IS_INVALID_ARGUMENT_FIELD_NUMBER: _ClassVar[int]
+    GRPC_STATUS_FIELD_NUMBER: _ClassVar[int]
     id: int
     code: _values_pb2.ErrorCode
     outcome: _values_pb2.Outcome
     message: str
     refusal: str
     is_invalid_argument: bool
-    def __init__(self, id: _Optional[int] = ..., code: _Optional[_Union[_values_pb2.ErrorCode, str]] = ..., outcome: _Optional[_Union[_values_pb2.Outcome, str]] = ..., message: _Optional[str] = ..., refusal: _Optional[str] = ..., is_invalid_argument: _Optional[bool] = ...) -> None: ...
+    grpc_status: str
+    def __init__(self, id: _Optional[int] = ..., code: _Optional[_Union[_values_pb2.ErrorCode, str]] = ..., outcome: _Optional[_Union[_values_pb2.Outcome, str]] = ..., message: _Optional[str] = ..., refusal: _Optional[str] = ..., is_invalid_argument: _Optional[bool] = ..., grpc_status: _Optional[str] = ...) -> None: ...
 
 class HostBatch(_message.Message):
-    __slots__ = ("register", "bindings", "turn", "type_url", "payload", "mutations", "failures", "effects", "leaving", "schemas", "steps", "finishing", "node_pid", "command_id", "returns_turns", "state_formats", "reports_starts", "started", "busy_us", "applies_parts", "applies_edits", "chains_turns", "wants_json")
+    __slots__ = ("register", "bindings", "turn", "type_url", "payload", "mutations", "failures", "effects", "leaving", "schemas", "steps", "finishing", "drain_left_ms", "node_pid", "command_id", "returns_turns", "state_formats", "reports_starts", "started", "busy_us", "applies_parts", "applies_edits", "chains_turns", "wants_json")
     class StateFormatsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -146,6 +148,7 @@ class HostBatch(_message.Message):
     SCHEMAS_FIELD_NUMBER: _ClassVar[int]
     STEPS_FIELD_NUMBER: _ClassVar[int]
     FINISHING_FIELD_NUMBER: _ClassVar[int]
+    DRAIN_LEFT_MS_FIELD_NUMBER: _ClassVar[int]
     NODE_PID_FIELD_NUMBER: _ClassVar[int]
     COMMAND_ID_FIELD_NUMBER: _ClassVar[int]
     RETURNS_TURNS_FIELD_NUMBER: _ClassVar[int]
@@ -169,6 +172,7 @@ class HostBatch(_message.Message):
     schemas: _containers.RepeatedCompositeFieldContainer[ActionSchema]
     steps: _containers.RepeatedCompositeFieldContainer[JobStep]
     finishing: bool
+    drain_left_ms: int
     node_pid: int
     command_id: str
     returns_turns: bool
@@ -180,7 +184,7 @@ class HostBatch(_message.Message):
     applies_edits: bool
     chains_turns: bool
     wants_json: bool
-    def __init__(self, register: _Optional[_Union[_protocol_pb2.RegistrationRequest, _Mapping]] = ..., bindings: _Optional[_Iterable[_Union[Binding, _Mapping]]] = ..., turn: _Optional[_Iterable[int]] = ..., type_url: _Optional[_Iterable[int]] = ..., payload: _Optional[_Iterable[bytes]] = ..., mutations: _Optional[_Iterable[bytes]] = ..., failures: _Optional[_Iterable[_Union[TurnFailure, _Mapping]]] = ..., effects: _Optional[_Iterable[_Union[TurnEffects, _Mapping]]] = ..., leaving: _Optional[bool] = ..., schemas: _Optional[_Iterable[_Union[ActionSchema, _Mapping]]] = ..., steps: _Optional[_Iterable[_Union[JobStep, _Mapping]]] = ..., finishing: _Optional[bool] = ..., node_pid: _Optional[int] = ..., command_id: _Optional[str] = ..., returns_turns: _Optional[bool] = ..., state_formats: _Optional[_Mapping[str, str]] = ..., reports_starts: _Optional[bool] = ..., started: _Optional[int] = ..., busy_us: _Optional[int] = ..., applies_parts: _Optional[bool] = ..., applies_edits: _Optional[bool] = ..., chains_turns: _Optional[bool] = ..., wants_json: _Optional[bool] = ...) -> None: ...
+    def __init__(self, register: _Optional[_Union[_protocol_pb2.RegistrationRequest, _Mapping]] = ..., bindings: _Optional[_Iterable[_Union[Binding, _Mapping]]] = ..., turn: _Optional[_Iterable[int]] = ..., type_url: _Optional[_Iterable[int]] = ..., payload: _Optional[_Iterable[bytes]] = ..., mutations: _Optional[_Iterable[bytes]] = ..., failures: _Optional[_Iterable[_Union[TurnFailure, _Mapping]]] = ..., effects: _Optional[_Iterable[_Union[TurnEffects, _Mapping]]] = ..., leaving: _Optional[bool] = ..., schemas: _Optional[_Iterable[_Union[ActionSchema, _Mapping]]] = ..., steps: _Optional[_Iterable[_Union[JobStep, _Mapping]]] = ..., finishing: _Optional[bool] = ..., drain_left_ms: _Optional[int] = ..., node_pid: _Optional[int] = ..., command_id: _Optional[str] = ..., returns_turns: _Optional[bool] = ..., state_formats: _Optional[_Mapping[str, str]] = ..., reports_starts: _Optional[bool] = ..., started: _Optional[int] = ..., busy_us: _Optional[int] = ..., applies_parts: _Optional[bool] = ..., applies_edits: _Optional[bool] = ..., chains_turns: _Optional[bool] = ..., wants_json: _Optional[bool] = ...) -> None: ...
 
 class ConversionFailure(_message.Message):
     __slots__ = ("reason",)
@@ -243,7 +247,7 @@ class HistoryBeginning(_message.Message):
     def __init__(self, place: _Optional[int] = ..., state: _Optional[_Union[_any_pb2.Any, _Mapping]] = ...) -> None: ...
 
 class TurnFailure(_message.Message):
-    __slots__ = ("turn", "message", "unknown_action", "refusal", "traceback", "is_final", "is_returned", "is_unreadable", "is_invalid_argument", "is_outcome_unknown")
+    __slots__ = ("turn", "message", "unknown_action", "refusal", "traceback", "is_final", "is_returned", "is_unreadable", "is_invalid_argument", "is_outcome_unknown", "grpc_status")
     TURN_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     UNKNOWN_ACTION_FIELD_NUMBER: _ClassVar[int]
@@ -254,6 +258,7 @@ class TurnFailure(_message.Message):
     IS_UNREADABLE_FIELD_NUMBER: _ClassVar[int]
     IS_INVALID_ARGUMENT_FIELD_NUMBER: _ClassVar[int]
     IS_OUTCOME_UNKNOWN_FIELD_NUMBER: _ClassVar[int]
+    GRPC_STATUS_FIELD_NUMBER: _ClassVar[int]
     turn: int
     message: str
     unknown_action: bool
@@ -264,7 +269,8 @@ class TurnFailure(_message.Message):
     is_unreadable: bool
     is_invalid_argument: bool
     is_outcome_unknown: bool
-    def __init__(self, turn: _Optional[int] = ..., message: _Optional[str] = ..., unknown_action: _Optional[bool] = ..., refusal: _Optional[str] = ..., traceback: _Optional[str] = ..., is_final: _Optional[bool] = ..., is_returned: _Optional[bool] = ..., is_unreadable: _Optional[bool] = ..., is_invalid_argument: _Optional[bool] = ..., is_outcome_unknown: _Optional[bool] = ...) -> None: ...
+    grpc_status: str
+    def __init__(self, turn: _Optional[int] = ..., message: _Optional[str] = ..., unknown_action: _Optional[bool] = ..., refusal: _Optional[str] = ..., traceback: _Optional[str] = ..., is_final: _Optional[bool] = ..., is_returned: _Optional[bool] = ..., is_unreadable: _Optional[bool] = ..., is_invalid_argument: _Optional[bool] = ..., is_outcome_unknown: _Optional[bool] = ..., grpc_status: _Optional[str] = ...) -> None: ...
 
 class TurnBatch(_message.Message):
     __slots__ = ("registered", "bindings", "states", "turn", "actor", "action", "type_url", "payload", "timeout_ms", "extras", "cancelled", "released", "is_conflict", "notices", "left", "node", "shutting_down", "recalled", "knows_renames", "aliases", "wants_report", "knows_concurrent", "knows_deletion", "node_name")

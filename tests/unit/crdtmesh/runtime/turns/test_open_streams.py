@@ -9,9 +9,9 @@ from crdtmesh.runtime.turns import open_streams
 from tests.unit.crdtmesh.runtime.mesh import CALLER, ECHO, STOCK, Node, definition, deliver, link
 
 
-def step(node, text, actor=ECHO):
+def step(node, text, actor=ECHO, timeout_ms=0):
     extra = CallExtra({STREAM_METADATA: text, RESPONSE_STREAM_METADATA: "true"}, None)
-    return node.call(actor, "add", text.encode(), extra=extra)
+    return node.call(actor, "add", text.encode(), extra=extra, timeout_ms=timeout_ms)
 
 
 @pytest.mark.parametrize("is_concurrent", [False, True])
@@ -32,6 +32,7 @@ def test_stop_of_an_actor_does_not_wait_for_its_stream_which_still_ends_with_the
     node.runtime.stop(CALLER, 99, ECHO)
     node.flush()
     assert node.reply(99)
+    node.runtime.host_draining(host.id, 0)
     node.runtime.host_leaving(host.id)
     node.advance(1_000)
     assert open_streams.ENDED == node.failure(idle).message
@@ -94,9 +95,45 @@ def test_shutdown_cancels_a_response_stream_but_not_an_upload(actor, stopping):
 def test_new_release_takes_calls_at_once_and_the_old_streams_end():
     node = Node()
     node.connect(definition(ECHO))
-    idle = step(node, "open:1")
+    idle, opening = (step(node, text, timeout_ms=60_000) for text in ("next:1", "open:2"))
     successor = node.connect(definition(ECHO, snapshot_interval_ms=5_000))
     node.call(ECHO, "echo")
     assert ["echo"] == [turn.action for turn in successor.take()]
     node.advance(1_000)
     assert ErrorCode.HOST_LOST == node.failure(idle).code
+    node.advance(13_900)
+    assert node.outcome(opening) is None
+    node.advance(200)
+    assert open_streams.ENDED == node.failure(opening).message
+
+
+@pytest.mark.parametrize("actor", [ECHO, STOCK], ids=["stateless", "stateful"])
+@pytest.mark.parametrize("stopping", ["host", "its node", "the reader's node"])
+@pytest.mark.parametrize(
+    ("age_ms", "drain_ms", "runs_ms"),
+    [(4_000, 40_000, 11_000), (4_000, 5_000, 3_500), (4_000, 0, 1_000), (20_000, 40_000, 1_000)],
+)
+def test_opening_step_runs_until_it_is_old_or_its_host_must_leave(actor, stopping, age_ms, drain_ms, runs_ms):
+    near, far = Node("a"), Node("b")
+    host = far.connect()
+    link(near, far)
+
+    def advance(duration_ms):
+        for node in (near, far):
+            node.advance(duration_ms)
+        deliver(near, far)
+
+    advance(2_000)
+    opening = step(near, "open:1", actor, timeout_ms=60_000)
+    deliver(near, far)
+    advance(age_ms)
+    if stopping == "host":
+        far.runtime.host_draining(host.id, drain_ms)
+        far.runtime.host_leaving(host.id)
+    else:
+        (far if stopping == "its node" else near).runtime.drain(drain_ms)
+
+    advance(runs_ms - 100)
+    assert near.outcome(opening) is None
+    advance(200)
+    assert open_streams.ENDED == near.failure(opening).message
