@@ -41,6 +41,18 @@ _LATCH_FIELDS: Final = {
 _FORMATS_CHARS_MAX: Final = 1024 * 1024
 
 
+class JoinStatus(NamedTuple):
+    """What a node announces from its first start until it has its data and, as a voter, counts toward quorum.
+
+    Attributes:
+        sources: the members whose data it lacks.
+        is_complete: it has caught up with a member.
+    """
+
+    sources: frozenset[str]
+    is_complete: bool
+
+
 def entry_key(node: str) -> EntryKey:
     """Returns the key of a node's announcement: the replicated entry that lists the actors that it can run."""
     return EntryKey(MESH_SYSTEM, node, ANNOUNCEMENT_TYPE)
@@ -69,6 +81,7 @@ def announcement(
     latched: Sequence[Ability] = (),
     remote: Mapping[str, bool] | None = None,
     standby: Collection[ActorAddress] | None = None,
+    join: JoinStatus | None = None,
 ) -> Operation:
     """Returns the operation that announces a node's actors and the topics that its clients subscribe to.
 
@@ -92,6 +105,8 @@ def announcement(
     entry: dict[str, PlainValue] = {"start": start_id.hex()}
     if standby is not None:
         entry["standby"] = [rows.pop(address) for address in sorted(standby)]
+    if join is not None:
+        entry["join"] = [sorted(join.sources), join.is_complete]
     entry["actors"] = list(rows.values())
     entry.update((ability.value, True) for ability in Ability)
     consumers: list[PlainValue] = [
@@ -161,8 +176,7 @@ def announcement(
         entry["topics"] = [list(topic) for topic in topics]
     if remote:
         entry["remote"] = [[system, is_connected] for system, is_connected in remote.items()]
-    for release in latched:
-        entry[_LATCH_FIELDS[release]] = release.value
+    entry.update((_LATCH_FIELDS[release], release.value) for release in latched)
     return Operation("set", (entry,))
 
 
@@ -176,6 +190,7 @@ class _Entry(NamedTuple):
     latched: frozenset[Ability]
     remote: dict[str, bool]
     is_fetching: bool
+    join: JoinStatus | None
 
 
 class Announcements:
@@ -273,6 +288,17 @@ class Announcements:
     def fetching_peers(self) -> list[str]:
         """Returns the other live nodes that are fetching their first state."""
         return [node for node, entry in self._others() if entry.is_fetching]
+
+    def joining_peers(self) -> list[str]:
+        """Returns the other live nodes that are fetching their first state, or have yet to count toward quorum."""
+        return [node for node, entry in self._others() if entry.join is not None]
+
+    def join_of(self, node: str) -> JoinStatus | None:
+        """Returns how far a live node has got with its first state; None if its present run has announced nothing."""
+        entry = self._entries.get(node)
+        if entry is None or self._live.get(node) != entry.start:
+            return None
+        return entry.join or JoinStatus(frozenset(), is_complete=not entry.is_fetching)
 
     def hosted_with_state(self) -> frozenset[ActorAddress]:
         """Returns the actors that have a host on a live node that has caught up and can write, including this node."""
@@ -388,10 +414,14 @@ def _read(value: Any) -> _Entry | None:
         # Announcements from the first release have no "topics" field.
         topics = tuple(Topic(system, name) for system, name in value.get("topics", ()))
         remote = {str(system): is_connected is True for system, is_connected in value.get("remote", ())}
+        join = None
+        if "join" in value:
+            sources, is_complete, *_ = value["join"]
+            join = JoinStatus(frozenset(map(str, sources)), is_complete is True)
     except (KeyError, TypeError, ValueError, AttributeError):
         return None
     if not isinstance(start, str):
         return None
     abilities = frozenset(ability for ability in Ability if value.get(ability.value) is True)
     latched = frozenset(release for release, field in _LATCH_FIELDS.items() if value.get(field) == release.value)
-    return _Entry(start, offers, topics, abilities, latched, remote, "standby" in value)
+    return _Entry(start, offers, topics, abilities, latched, remote, "standby" in value, join)

@@ -14,7 +14,14 @@ from crdtmesh.replication.levels import NON_VOTERS_KEY, VOTERS_PREFIX, VOTERS_TY
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.abilities import Ability
 from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.runtime.announcements import ANNOUNCEMENT_TYPE, Announcements, announcement, entry_key, is_entry_key
+from crdtmesh.runtime.announcements import (
+    ANNOUNCEMENT_TYPE,
+    Announcements,
+    JoinStatus,
+    announcement,
+    entry_key,
+    is_entry_key,
+)
 from crdtmesh.runtime.definition import MESH_SYSTEM
 
 _LOG: Final = logging.getLogger(__name__)
@@ -57,6 +64,7 @@ class Announcer:
         self._has_announced = False
         self._contradictions = 0
         self._is_fetching = False
+        self._join: JoinStatus | None = None
         self._announced_standby: frozenset[ActorAddress] | None = None
         for key in filter(is_entry_key, engine.replica.ungrouped(MESH_SYSTEM, ANNOUNCEMENT_TYPE)):
             self._read(key)
@@ -94,6 +102,13 @@ class Announcer:
         if self._has_announced:
             self._refresh()
 
+    def set_join(self, join: JoinStatus | None) -> None:
+        """Sets what this node announces about its unfinished join."""
+        if join != self._join:
+            self._join = join
+            if self._has_announced or (join is not None and join.sources):
+                self.announce()
+
     def announce(self) -> None:
         """Writes the actors that this node currently offers, and the topics that its clients subscribe to."""
         self._has_announced = True
@@ -106,6 +121,7 @@ class Announcer:
             latched=[gate.release for gate in self._gates if gate.is_latched],
             remote=runtime.remote_systems.announced(),
             standby=self._announced_standby,
+            join=self._join,
         )
         try:
             self._engine.replica.update(entry_key(self._node), [said], ticket=None, wall_ms=self._wall_ms())
