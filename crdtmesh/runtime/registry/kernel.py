@@ -98,6 +98,7 @@ class Kernel:
         diverged: the nested writes that a retry has made again with another argument.
         crashes: decides which task is blamed for a host's crash.
         takes_tasks: False once the node is shutting down, and starts no further durable call or message.
+        missing_state: why this joining node's copy may be incomplete, as the text of an error; otherwise empty.
         earlier_runs: the replica ids under which this node wrote before.
     """
 
@@ -127,6 +128,7 @@ class Kernel:
         self.crashes: Final = CrashBlame()
         self._awake_since_ns = now_ns
         self.takes_tasks = True
+        self.missing_state = ""
         self.earlier_runs: set[bytes] = set()
         self.lease: Final = LeaseView(replica.lease, placement.node, lambda: self.now_ns)
         self.name_of: Callable[[Turn], str] = _name_of
