@@ -23,6 +23,7 @@ from crdtmesh.edge.grpc_api.large_updates import LargeUpdates
 from crdtmesh.edge.grpc_api.services import services_of
 from crdtmesh.edge.grpc_api.state_fast_path import StateFastPath
 from crdtmesh.edge.http_api.api import HttpApi, HttpView
+from crdtmesh.edge.http_api.stream_slots import STREAMS_MAX, StreamSlots
 from crdtmesh.edge.spawn_api import SpawnApi
 from crdtmesh.edge.unary_calls import PendingCalls
 from crdtmesh.edge.user_functions.addresses import CallbackPolicy
@@ -34,6 +35,7 @@ from crdtmesh.node.background import start_task
 from crdtmesh.node.machine import Platform
 from crdtmesh.node.security.security import NodeSecurity
 from crdtmesh.node.warnings.member_warnings import is_here
+from crdtmesh.node.warnings.table import Condition
 from crdtmesh.ui.own_node import OwnPage
 
 
@@ -66,6 +68,14 @@ class Endpoints:
         security.access.aliases = engine.runtime.instances.aliases
         engine.runtime.remote_systems.policy = security.access.check_effect
         self._spawn = SpawnApi(engine, self.pending, security.access)
+        self._streams: StreamSlots | None = None
+
+    def warnings(self) -> list[str]:
+        """Returns the warnings about the contracts and the open streams."""
+        found = list(self.contracts.warnings) if self.contracts else []
+        if self._streams is not None and self._streams.is_full:
+            found.append(Condition.STREAMS_FULL.says(most=STREAMS_MAX))
+        return found
 
     async def start_grpc(self, cluster: asyncio.Future[ClusterView], announcer: Announcer) -> None:
         """Starts the gRPC endpoint. Requests about the cluster wait until `cluster` is resolved."""
@@ -136,6 +146,7 @@ class Endpoints:
         api = HttpApi(
             node, self._spawn, hosts, on_rejected=rejected, access=access, contracts=self.contracts, page=editors
         )
+        self._streams = api.streams
         self.http = self._platform.http_server(api, on_rejected=rejected, sockets=editors)
         await self.http.start(
             host=config.api_address,

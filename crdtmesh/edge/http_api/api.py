@@ -31,8 +31,9 @@ from crdtmesh.edge.http_api.guard import (
     is_remote,
     proxy_field,
 )
-from crdtmesh.edge.http_api.request import Reply, Request, accepts_coding, parse_accepted
+from crdtmesh.edge.http_api.request import CLOSE, Reply, Request, accepts_coding, parse_accepted
 from crdtmesh.edge.http_api.routes import NoRoutes, Route, Routes, Unusable, only, text
+from crdtmesh.edge.http_api.stream_slots import STREAMS_MAX, StreamSlots
 from crdtmesh.edge.http_api.streams import while_authorized
 from crdtmesh.edge.spawn_api import SpawnApi, invocation_refused, spawn_refused
 from crdtmesh.edge.user_functions.addresses import CallbackRefused
@@ -92,6 +93,9 @@ class HttpApi:
         access: decides which caller may use which method.
         contracts: the services in the user's `.proto` files, if any.
         page: the routes of the web UI, if any.
+
+    Attributes:
+        streams: counts the open streams.
     """
 
     def __init__(
@@ -105,6 +109,7 @@ class HttpApi:
         contracts: Contracts | None = None,
         page: Routes | None = None,
     ) -> None:
+        self.streams = StreamSlots()
         self._view = view
         self._api = api
         self._hosts = hosts
@@ -149,7 +154,10 @@ class HttpApi:
         for_page = self._other_pages.fields(request) if route.is_for_pages else ()
         try:
             self._judge(route, request, is_page=bool(for_page))
-            reply = await route.serve(request)
+            if route.is_stream and not self.streams.acquire(request):
+                reply = self._refuse_stream(route)
+            else:
+                reply = await route.serve(request)
             if reply.pieces is not None:
                 pieces = while_authorized(self._access, reply.pieces, request)
                 reply = reply._replace(fields=(*reply.fields, _AT_ONCE), pieces=pieces)
@@ -174,6 +182,13 @@ class HttpApi:
             reply = reply._replace(fields=(*reply.fields, *for_page))
         self._view.metrics.observe_request(request.method, route.label, reply.status, time.perf_counter() - began_s)
         return reply
+
+    def _refuse_stream(self, route: Route) -> Reply:
+        """Returns the refusal of a stream. It closes the connection, or refused pages would use up the rest."""
+        message = f"this node already serves {STREAMS_MAX} streams; try later, or use another node"
+        self._on_rejected("streams_full", message)
+        reply = route.tell(429, message)
+        return reply._replace(fields=(*reply.fields, CLOSE))
 
     def _judge(self, route: Route, request: Request, *, is_page: bool) -> None:
         """Authorizes a request. It must come from an allowed origin, or demonstrably not from a foreign web page.

@@ -14,7 +14,7 @@ from collections.abc import AsyncGenerator, Awaitable
 from typing import Final, Protocol, cast
 
 from crdtmesh.common.operating_system import enable_keepalive
-from crdtmesh.edge.http_api.request import Reply, Request, WholeRequest, read_head, write_reply
+from crdtmesh.edge.http_api.request import CLOSE, Reply, Request, WholeRequest, read_head, write_reply
 from crdtmesh.observability import logs
 
 _LOG: Final = logging.getLogger(__name__)
@@ -203,7 +203,8 @@ class Connection(asyncio.Protocol):
         if self._transport.is_closing():  # uvloop refuses writes from here on, one iteration before `connection_lost`
             return
         self._transport.write(write_reply(reply))
-        if reply.pieces is not None and not await self._write_pieces(reply.pieces):
+        is_complete = reply.pieces is None or await self._write_pieces(reply.pieces)
+        if not is_complete or CLOSE in reply.fields:
             self._transport.close()
             return
         self.serving = None

@@ -33,7 +33,8 @@ def contract_route(contracts: Contracts, request: Request, others: Collection[st
     # A `google.api.http` path may equal a method's gRPC path. It then takes precedence for JSON requests.
     if called is not None and form is not None and (wanted is None or not form.is_json):
         call = functools.partial(web_calls.serve, contracts, called, form)
-        return Route(path, call, method="contract", tell=functools.partial(web_calls.tell, form), is_for_pages=True)
+        tell = functools.partial(web_calls.tell, form)
+        return Route(path, call, method="contract", tell=tell, is_for_pages=True, is_stream=called.server_streaming)
     if wanted is not None:
         serve = functools.partial(http_contracts.serve, contracts, wanted)
         return Route(
@@ -43,6 +44,7 @@ def contract_route(contracts: Contracts, request: Request, others: Collection[st
             tell=http_contracts.tell,
             is_for_pages=True,
             takes_ticket=request.method == "GET" and _takes_ticket(wanted.binding.method),
+            is_stream=wanted.binding.method.server_streaming,
         )
     if called is not None and request.method == "POST":
         return Route("unknown", functools.partial(web_calls.refuse_type, called), is_for_pages=True)

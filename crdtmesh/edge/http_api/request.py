@@ -38,6 +38,9 @@ _CHUNKED: Final = ("Transfer-Encoding", "chunked")
 # Gateways use this status for a cancelled call. No RFC defines it.
 _PHRASES: Final = {499: "Client Closed Request"}
 
+CLOSE: Final = ("Connection", "close")
+"""The header of a reply after which the server closes the connection."""
+
 Fields = tuple[tuple[str, str], ...]
 
 

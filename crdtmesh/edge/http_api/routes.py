@@ -31,6 +31,7 @@ class Route:
         is_for_pages: whether web pages of the configured origins may call it. False for the node's own routes.
         is_for_all: whether it serves clients without a certificate, even if the node requires one.
         takes_ticket: whether the query may carry an access ticket, because `EventSource` cannot set a header.
+        is_stream: whether a response needs one of the `StreamSlots`. The web UI and the editors have their own limits.
     """
 
     label: str
@@ -41,6 +42,7 @@ class Route:
     is_for_pages: bool = False
     is_for_all: bool = False
     takes_ticket: bool = False
+    is_stream: bool = False
 
 
 class Routes(Protocol):

@@ -22,17 +22,18 @@ from crdtmesh.edge.grpc_api.call_guard import MALFORMED, OnRejected
 from crdtmesh.edge.grpc_api.server import prepare_socket
 from crdtmesh.edge.http_api.api import HttpApi
 from crdtmesh.edge.http_api.connection import Connection
-from crdtmesh.edge.http_api.request import BODY_SIZE_BYTES_MAX
+from crdtmesh.edge.http_api.request import BODY_SIZE_BYTES_MAX, CLOSE
 from crdtmesh.edge.http_api.routes import Unusable
+from crdtmesh.edge.http_api.stream_slots import STREAMS_MAX
 from crdtmesh.errors import StartError
 from crdtmesh.identity.tickets import without_tickets
 
 # On an endpoint that requires credentials, the largest body that is read before its client is identified. An ordinary
 # call fits.
 UNAUTHENTICATED_BODY_BYTES_MAX: Final = 64 * 1024
-# The largest connection pool of any Spawn SDK has 256 connections. An idle connection costs about 10 kB, and a busy one
-# also its body.
-CONNECTIONS_MAX: Final = 1_024
+# The streams leave room for 512 editors, the web UI, calls and health checks. The largest connection pool of any Spawn
+# SDK has 256 connections. An idle connection costs about 10 kB, and a busy one also its body.
+CONNECTIONS_MAX: Final = STREAMS_MAX + 1_024
 # SDK pools keep idle connections for up to 100 s. Closing one just as a request starts would cost them a retry.
 IDLE_MAX_S: Final = 120.0
 # Clients are on the same machine or nearby, so a slower body is treated as an attack.
@@ -289,6 +290,8 @@ class HttpServer:
         if pieces is not None:
             return await _stream(request, web.StreamResponse(status=status, headers=dict(fields)), pieces)
         response = web.Response(status=status, headers=dict(fields), body=body)
+        if CLOSE in fields:
+            response.force_close()
         if request.awaits_continue:
             # The client may or may not still send the body, so the connection cannot be reused.
             response.force_close()

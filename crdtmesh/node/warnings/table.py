@@ -82,6 +82,9 @@ class Condition(Enum):
         "the queue delay is {delay_ms} ms, and {count} requests have been refused for overload since the start. The "
         "last, {seconds} s ago, got: {refusal:.300}",
     )
+    STREAMS_FULL = _Row(
+        "{most} HTTP streams are open, so further streams are refused with 429: spread the pages over more nodes",
+    )
     LISTENER_AWAY = _Row(
         "{messages} durable messages wait for {actor!r:.128}, which has no host on any node, the oldest for {hours} h. "
         "The oldest are dropped above 200,000 or 64 MiB, and after 30 days. If the subscriber is gone permanently: "
