@@ -182,7 +182,7 @@ class Driver:
         for row in letters:
             self.history.dead_letters[_unit_of(row)] = row.reason
             if operation.kind == "retry" and facts[_unit_of(row)].has_two_outcomes:
-                continue  # an open fault: `dead_letter_of_finished_work_is_not_applied_again` in `regressions`
+                continue  # concepts/guarantees.md, "Not guaranteed"
             if options:
                 self.history.forced.add(_unit_of(row))
             with self._recording_failure("retry_calls"):

@@ -23,6 +23,9 @@ SMALL_LIMIT = 3
 """The size of the deduplication window and the most waiting routes, in an application with small limits."""
 
 _WINDOW_S = 600
+# A node's lease outlasts the start of a partition by this long, and its last writes before that may not get out.
+_LEASE_S = 2
+_PUSH_S = 0.1
 # A time that a handler records and the time that its node stores differ by less than this.
 _MARGIN_S = 2
 
@@ -165,11 +168,11 @@ class Facts:
 
     @property
     def has_two_outcomes(self) -> bool:
-        """Whether a call or message has succeeded, and has also failed at a node that was partitioned."""
+        """Whether a call or message has succeeded, and has also failed at a partitioned node that had a lease."""
         partitions = [each for each in self.history.disruptions if each.kind == "partition"]
         failed = [run for each in self.chain for run in each.runs if run.end != "returned"]
         is_split = any(
-            each.target == run.node and each.overlaps(run.started_s, run.ended_s)
+            each.target == run.node and each.started_s - _PUSH_S <= run.ended_s <= each.started_s + _LEASE_S
             for each in partitions
             for run in failed
         )

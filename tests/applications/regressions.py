@@ -184,7 +184,6 @@ REGRESSIONS = (
             nodes=3,
         ),
     ),
-    # Both sides remove the task, so only a record of finished work could show that the dead letter is obsolete.
     Regression(
         "dead_letter_of_finished_work_is_not_applied_again",
         "applied_once",
@@ -200,7 +199,6 @@ REGRESSIONS = (
             nodes=3,
             has_small_limits=True,
         ),
-        is_open=True,
     ),
     Regression(
         "single_writer_instance_accepts_a_schedule",

@@ -212,6 +212,10 @@ class Lease:
             return False
         return not self.has_caught_up_with_all() if self._is_wanted(self._kernel.now_ns) else bool(self._missing())
 
+    def offline_for_ns(self, now_ns: int) -> int:
+        """Returns for how long no majority has answered; 0 if one does, or if the lease is unused."""
+        return 0 if self._has_majority or not self._is_wanted(now_ns) else now_ns - self._lost_ns
+
     def has_answered(self, voter: str) -> bool:
         """Whether a voter has answered a renewal that was sent within `FRESH_NS`."""
         return voter in self._answered and self._kernel.now_ns < self._answered[voter] + FRESH_NS

@@ -12,6 +12,7 @@ from crdtmesh.common.keyed_heap import KeyedHeap
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.durable.refused_calls import RefusedCalls
 from crdtmesh.runtime.durable.task import ScheduledCall, TaskList
+from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.registry.crash_blame import SUSPECT_LOSSES, culprit_among
 
 
@@ -28,10 +29,12 @@ class Failures:
         is_transient: its last failure was transient or not counted, so the pause ends early if a host comes or goes.
         may_have_run: an execution has ended with an unknown outcome.
         routing: while its pipe or forward waits, the metadata that leads to the host whose node has that route.
+        final: the failure of its last attempt, while its dead letter is postponed (`offline_period`).
     """
 
     __slots__ = (
         "attempts",
+        "final",
         "is_transient",
         "losses",
         "may_have_run",
@@ -54,6 +57,7 @@ class Failures:
         self.may_have_run = False
         self.is_transient = False
         self.routing: Mapping[str, str] | None = None
+        self.final: CallFailure | None = None
 
 
 class Attempts:

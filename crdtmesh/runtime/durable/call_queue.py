@@ -194,6 +194,20 @@ class CallQueue:
             if own_list != task_list:  # it was moved after its first failure
                 self._woken[own_list] = None
 
+    def set_aside(self, task_list: TaskList, task: ScheduledCall) -> None:
+        """Requeues a call that `take` has handed out, for the time when this node has a majority."""
+        if task.key in self._taken:
+            self._taken.remove(task.key)
+            own_list, rank, _ = self._due[task.key]
+            self._ready[own_list].foreign.append((rank, task.key))
+            self._woken[own_list] = None
+
+    def stored_ms(self, task: ScheduledCall) -> int:
+        """Returns when a call was stored. One that a majority is known to have counts as older than any other."""
+        if due_time_of(task.key):
+            return 0 if task.key in self._shared else self._shared.written_ms(task.key)
+        return task.at_ms + self._kernel.wall_ms - self._kernel.agreed_ms
+
     def is_open(self, task: ScheduledCall) -> bool:
         """Whether a call is still stored at this node."""
         return self._kernel.replica.peek(task.key) is not None

@@ -36,6 +36,7 @@ from crdtmesh.runtime.durable.call_index import id_of
 from crdtmesh.runtime.durable.call_queue import CallQueue
 from crdtmesh.runtime.durable.completions import Completions, Removed
 from crdtmesh.runtime.durable.load_window import LoadWindow
+from crdtmesh.runtime.durable.offline_period import OfflinePeriod
 from crdtmesh.runtime.durable.ownership import Ownership, Permit, Queue
 from crdtmesh.runtime.durable.parking import Parking
 from crdtmesh.runtime.durable.remote_lanes import RemoteLanes
@@ -186,6 +187,7 @@ class Dispatcher:
         self._completions = completions
         self._sites = sites
         self._parking = Parking()
+        self._offline = OfflinePeriod(kernel)
         self._ownership = Ownership(
             kernel, instances, workflows, router.routes, liveness, wake=self._parking.wake_queue
         )
@@ -278,6 +280,7 @@ class Dispatcher:
     def lease_changed(self) -> None:
         """Rechecks which tasks may run, after this node gained or lost its majority, or has caught up with peers."""
         self._ownership.catch_up_progressed()
+        self._offline.update()
         lease = self._kernel.replica.lease
         if self._lease_seen == (lease.state, lease.since_ns):
             return
@@ -369,6 +372,7 @@ class Dispatcher:
         if now_ns >= self._sweep_ns:
             self._sweep_ns = now_ns + SWEEP_NS
             self.attempts.sweep(SWEEP_MAX, self._is_open)
+            self._offline.update()
             self.withhold_ids(())  # only drops expired ids; `_admit` is faster if there are none
             self._hand_back_idle_queues()
             probed = parking.probe(SWEEP_MAX)
@@ -471,11 +475,14 @@ class Dispatcher:
                 running.copy = run.task
             return
         withheld_ns = self._withheld.get(id_of(key), 0) if self._withheld else 0
-        if self._is_held(run.task):
+        failures = self.attempts.find(key)
+        if failures is not None and failures.final is not None:
+            self._give_up(run, failures, failures.final)
+        elif self._is_held(run.task):
             self._held[key] = run.task_list, run.task._replace(payload=b"", metadata={})
         elif withheld_ns > self._kernel.now_ns:
             self.attempts.pause(self.attempts.of(run.task_list, run.task), withheld_ns)
-        elif self._sites.is_blocked(run.task) and self.attempts.find(key) is None:
+        elif self._sites.is_blocked(run.task) and failures is None:
             # It joins the refused calls without crossing the network.
             self.attempts.pause_refused(self.attempts.of(run.task_list, run.task), self._kernel.now_ns + SWEEP_NS)
         elif not self.attempts.is_suspect(key):
@@ -675,13 +682,10 @@ class Dispatcher:
         failures.task = task  # the record may still refer to a removed duplicate of the message
         is_open = self._is_open(failures)
         retry = self._decide(run, failure, failures.attempts, is_charged=is_charged) if is_open else None
-        if retry is None:
+        if not is_open:
             self._forget(task)
-            if failures.raised:  # a retry continues with the ids of the last attempt, unless that one has raised
-                task = task.with_notes({RAISED_NOTE: task.raised(failures.raised)})
-            with suppress(ReplicationError):  # the node is read-only, and the next owner runs the task again
-                if is_open:
-                    self._completions.fail(task, failure, attempt=failures.attempts + 1)
+        elif retry is None:
+            self._give_up(run, failures, failure)
         else:
             failures.attempts, failures.reason = retry.attempts, reason_of(failure)
             failures.postponed_ms += retry.postponed_ms
@@ -697,6 +701,20 @@ class Dispatcher:
             else:
                 self.attempts.pause(failures, self._kernel.now_ns + retry.delay_ns)
         self._release(run)
+
+    def _give_up(self, run: _Run, failures: Failures, failure: CallFailure) -> None:
+        """Makes a task a dead letter, or postpones that while a majority may finish it (`offline_period`)."""
+        task, source = run.task, self._sources[run.task_list.kind]
+        if JOB_METADATA not in task.metadata and self._offline.may_finish_elsewhere(source.stored_ms(task)):
+            failures.final = failure
+            failures.reason = reason_of(failure)
+            source.set_aside(run.task_list, task)
+            return
+        self._forget(task)
+        if failures.raised:  # a retry continues with the ids of the last attempt, unless that one has raised
+            task = task.with_notes({RAISED_NOTE: task.raised(failures.raised)})
+        with suppress(ReplicationError):  # the node is read-only, and the next owner runs the task again
+            self._completions.fail(task, failure, attempt=failures.attempts + 1)
 
     def _decide(self, run: _Run, failure: CallFailure, attempts: int, *, is_charged: bool) -> Retry | None:
         task, defaults = run.task, self._terms[run.task.about.kind].defaults

@@ -49,7 +49,7 @@ class SharedCalls:
         """Whether a majority is known to have received a delayed call that this node wrote."""
         view = self._kernel.replica.read(self._key)
         shared_ms = None if view is None else view.value()
-        return isinstance(shared_ms, int) and self._written_ms(key) <= shared_ms
+        return isinstance(shared_ms, int) and self.written_ms(key) <= shared_ms
 
     def stored(self, key: EntryKey) -> None:
         """Handles a new delayed call of any node."""
@@ -65,7 +65,7 @@ class SharedCalls:
         if self._pending is None or self._proving_ms or kernel.lease.is_indispensable or not kernel.lease.is_current:
             return
         key, self._pending = self._pending, None
-        self._proving_ms = max(kernel.wall_ms, self._written_ms(key))
+        self._proving_ms = max(kernel.wall_ms, self.written_ms(key))
         self._next_ns = now_ns + PAUSE_NS
         kernel.replica.read_at(key, level=MAJORITY, ticket=_TICKET, timeout_ns=FRESH_NS, now_ns=now_ns)
 
@@ -85,7 +85,8 @@ class SharedCalls:
         if self._pending is not None and not self._kernel.lease.is_indispensable:
             self._kernel.timers.arm_by(TimedTask.SHARE, self._next_ns)
 
-    def _written_ms(self, key: EntryKey) -> int:
+    def written_ms(self, key: EntryKey) -> int:
+        """Returns the timestamp of the write that stored a call; 0 if the call is gone."""
         view = self._kernel.replica.peek(key)
         stamp = None if view is None else LWW_REGISTER.stamp(view.store)  # an outbox call's store has the same shape
         return 0 if stamp is None else stamp.physical_ms

@@ -163,6 +163,12 @@ class Source(Protocol):
     def put_back(self, task_list: TaskList, task: ScheduledCall) -> None:
         """Makes a task that `take` has returned available again, unless it has been removed."""
 
+    def set_aside(self, task_list: TaskList, task: ScheduledCall) -> None:
+        """Like `put_back`, but `take` leaves the task out while `only_own` is set. It blocks no other task."""
+
+    def stored_ms(self, task: ScheduledCall) -> int:
+        """Returns when an open task was stored, by this node's wall clock."""
+
     def is_open(self, task: ScheduledCall) -> bool:
         """Whether the task is still stored at this node, that is, it was not completed, cancelled or dead-lettered."""
 

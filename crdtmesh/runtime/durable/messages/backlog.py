@@ -131,6 +131,12 @@ class Backlog:
             for each in (stored, *self._repeated.pop(name, ())):
                 heappush(self._next, each)
 
+    def set_aside(self, name: bytes) -> None:
+        """Hides a message that was being delivered, and its duplicates, until `unskip` is called."""
+        self.failed.discard(name)
+        if (stored := self.taken.pop(name, None)) is not None:
+            self._skipped += [stored, *self._repeated.pop(name, ())]
+
     def removed(self, name: bytes, element: bytes) -> None:
         """Stops tracking the delivery of a message that was removed from the store, and requeues its duplicates."""
         if (stored := self.taken.get(name)) is not None and stored.element == element:

@@ -362,6 +362,20 @@ class DurableMessages:
             backlog.release(name)
             self._ready[self._current[backlog.group]] = None
 
+    def set_aside(self, task_list: TaskList, task: ScheduledCall) -> None:
+        """Returns a message to its backlog, where the later messages pass it until this node has a majority."""
+        block, name = block_of(task.key)
+        if (backlog := self._backlog_of(block)) is not None:
+            backlog.set_aside(name)
+            self._ready[self._current[backlog.group]] = None
+
+    def stored_ms(self, task: ScheduledCall) -> int:
+        """Returns when a message was published."""
+        assert task.removal is not None
+        _, (removal,) = task.removal
+        place, _ = head_of(encode(removal.arguments[0]))
+        return time_ms(place) + self._kernel.wall_ms - self._kernel.agreed_ms
+
     def is_open(self, task: ScheduledCall) -> bool:
         """Whether a message is still stored at this node."""
         assert task.removal is not None
