@@ -54,11 +54,12 @@ from crdtmesh.runtime.routing.state_wait import must_wait
 from crdtmesh.runtime.routing.targets import TargetSelector, may_wait
 from crdtmesh.runtime.routing.unplaced import RIGHTS_AWAITED, Unplaced
 from crdtmesh.runtime.routing.validation import TERMS, Validator, terms_problem
-from crdtmesh.runtime.routing.work_tagging import tagged
+from crdtmesh.runtime.routing.work_tagging import tagged, waiting_turn
 from crdtmesh.runtime.state.durable_calls import DurableCall, problem_of
 from crdtmesh.runtime.state.state_lineage import NO_STAMP
 from crdtmesh.runtime.turns import open_streams, overlapping_calls
 from crdtmesh.runtime.turns.dispatch import Turns
+from crdtmesh.runtime.turns.queue_advice import record_nested_call
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.site_pauses import pause_refusal
 from crdtmesh.runtime.turns.turnless_updates import TurnlessUpdates
@@ -168,6 +169,8 @@ class Router:
         if extra is not None and (with_tag := tagged(self._kernel, caller, extra)) is not extra:
             extra = with_tag
             call = (call_id, actor, action, type_url, payload, timeout_ms, extra)
+        if extra is not None and WAITING_METADATA in extra.metadata:
+            record_nested_call(waiting_turn(self._kernel, extra.metadata[WAITING_METADATA]), actor)
         terms = None if extra is None or TERMS.isdisjoint(extra.metadata) else extra
         if terms is not None and (problem := terms_problem(terms)) is not None:
             self._replies.refuse(caller, call_id, ErrorCode.INVALID_REQUEST, problem)

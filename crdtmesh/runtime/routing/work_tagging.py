@@ -23,7 +23,7 @@ def tagged(kernel: Kernel, caller: Caller, extra: CallExtra) -> CallExtra:
         return extra
     if FORCED_METADATA in metadata and RECEIPT_METADATA in metadata:
         return extra._replace(work=WorkTag(is_forced=True))
-    waiting = _waiting_turn(kernel, metadata[WAITING_METADATA]) if WAITING_METADATA in metadata else None
+    waiting = waiting_turn(kernel, metadata[WAITING_METADATA]) if WAITING_METADATA in metadata else None
     if waiting is None:
         return extra
     if not waiting.work.owner:
@@ -50,7 +50,7 @@ def _received(kernel: Kernel, text: str) -> WorkTag:
     return work._replace(started_ns=kernel.now_ns) if work.due_ms else work
 
 
-def _waiting_turn(kernel: Kernel, waiting: str) -> Turn | None:
+def waiting_turn(kernel: Kernel, waiting: str) -> Turn | None:
     """Returns the turn that makes a nested call; None if it has ended, or runs at another node."""
     run, _, number = waiting.rpartition(" ")[2].removeprefix(JOB_TURN_PREFIX).partition("/")
     if run != kernel.replica.replica_id.hex() or not (number.isascii() and number.isdecimal() and len(number) < 19):

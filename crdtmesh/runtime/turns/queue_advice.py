@@ -1,7 +1,8 @@
-"""Names the option `concurrent` when calls of a stateless actor fail because they wait for each other."""
+"""Explains why calls have waited: for a nested call, or for a stateless actor that lacks the option `concurrent`."""
 
 from typing import Final
 
+from crdtmesh.common.call_metadata import WAITING_METADATA
 from crdtmesh.runtime.address import ActorAddress, declared_as
 from crdtmesh.runtime.definition import ActorDefinition, Kind, StateKind
 from crdtmesh.runtime.events import CallsQueued
@@ -17,6 +18,9 @@ _LOG_INTERVAL_NS: Final = 60_000_000_000
 # A caller's deadline passes a little before that of the node that runs its call, which then sees a cancellation. One
 # in the last tenth of the timeout counts as a timeout.
 _LATE_DIVISOR: Final = 10
+
+# A job may call any number of actors, and a message has space for a few.
+_CALLED_MAX: Final = 3
 
 _SERIAL: Final = "takes one call at a time; if its calls may overlap, declare it with the option `concurrent`"
 
@@ -46,6 +50,10 @@ class QueueAdvice:
         return f"; actor {actor} {advice}"
 
     def for_timeout(self, turn: Turn) -> str:
+        """Returns the end of the error for a call whose deadline has passed."""
+        return _awaited_actors(turn) + self._for_backlog(turn)
+
+    def _for_backlog(self, turn: Turn) -> str:
         """Like `for_queue`, for a call whose deadline has passed. A slow call that was alone gets no advice."""
         if turn.kind is not TurnKind.HANDLER or turn.origin is Origin.TASK:  # a task's timeout starts with its turn
             return ""
@@ -67,7 +75,23 @@ class QueueAdvice:
         """Logs the advice if a caller has given up on a queued call shortly before its deadline."""
         left_ns = turn.deadline_ns - self._kernel.now_ns
         if turn.activation is not None and left_ns * _LATE_DIVISOR < turn.deadline_ns - turn.queued_ns:
-            self.for_timeout(turn)
+            self._for_backlog(turn)
+
+
+def record_nested_call(waiting: Turn | None, target: ActorAddress) -> None:
+    """Records that a turn calls an actor. That outlasts the call, which may time out just before the turn does."""
+    if waiting is not None and target not in waiting.called:
+        waiting.called = (target, *waiting.called)[:_CALLED_MAX]
+
+
+def _awaited_actors(turn: Turn) -> str:
+    """Names the actors for which a call may have waited, because nothing detects calls that cross."""
+    activation = turn.activation
+    running = activation.in_flight[0] if activation is not None and activation.in_flight else turn
+    if running.called:
+        targets = ", ".join([str(target)[:256] for target in running.called])
+        return f"; actor {running.actor} may be waiting for its call of {targets}"
+    return f"; the call waited for actor {turn.actor}" if WAITING_METADATA in turn.metadata else ""
 
 
 def _could_overlap(actor: ActorDefinition | ActorOffer) -> bool:
