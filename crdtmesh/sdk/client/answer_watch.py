@@ -24,7 +24,7 @@ async def watched(
         request: the call that the node repeats whenever the state changes.
         on_open: an action to call when the watch starts; empty for none.
         on_cancel: an action to call when the reader has gone; empty for none.
-        hosts_timeout_s: how long to wait for the actor's host after reconnecting, in seconds.
+        hosts_timeout_s: how long to wait for the actor's host after a failure, in seconds; see `Resumed`.
 
     Raises:
         CallError: a call was refused, or no node was reachable for too long.
@@ -52,7 +52,7 @@ async def watched(
         return response.value.type_url, response.value.value
 
     last: tuple[str, bytes] | None = None
-    responses = Resumed(open_call, "watch", hosts_timeout_s=hosts_timeout_s)
+    responses = Resumed(open_call, "watch", hosts_timeout_s=hosts_timeout_s, patience_s=nodes.patience_s)
     paced = ReadCoalescer(read)
     try:
         while True:

@@ -15,12 +15,14 @@ import grpc.aio
 
 from crdtmesh.sdk.errors import (
     CallError,
+    CallTimeout,
     ConnectionLost,
     HostLost,
     NodeDraining,
     NoHost,
     NotConnected,
     PeerLost,
+    Undone,
     UnknownActor,
 )
 from crdtmesh.sdk.transport.cancellation import kept_cancellation
@@ -32,8 +34,11 @@ from crdtmesh.sdk.transport.times import deadline_in
 from crdtmesh.sdk.transport.unary import call_error
 from crdtmesh.wire.gen.crdtmesh.v1 import state_pb2_grpc
 
-_HOSTLESS: Final = (HostLost, NoHost, PeerLost, UnknownActor)
-"""Errors that a restarted node returns until its actor hosts have reconnected."""
+_FAILOVER: Final = (HostLost, NoHost, PeerLost, Undone)
+"""Errors of a watched action while its actor loses its host or node, and gets another."""
+
+_AFTERMATH: Final = (CallTimeout, UnknownActor)
+"""Errors that may follow a failover or a restart. A slow handler or a deleted instance causes them permanently."""
 
 
 class Dialer:
@@ -55,7 +60,7 @@ class Dialer:
         self._nodes = nodes
         self._client = client
         self._timeout_s = timeout_s
-        self._patience_s = timeout_s if patience_s is None else patience_s
+        self.patience_s = timeout_s if patience_s is None else patience_s
         self._channel: Any = None
 
     async def channel(self, failure: CallError | None) -> Any:
@@ -69,7 +74,7 @@ class Dialer:
         """
         if isinstance(failure, NodeDraining):
             self._nodes.leave(self._channel)
-        wait_s = self._timeout_s if self._channel is None else self._patience_s
+        wait_s = self._timeout_s if self._channel is None else self.patience_s
         deadline = None if wait_s == math.inf else deadline_in(wait_s)
         await self._nodes.connected(deadline)
         while self._nodes.channel is None:  # the connection broke again before this task ran
@@ -94,21 +99,30 @@ class Resumed:
     Args:
         open_call: opens the call. Receives the error that ended the previous call, or None the first time.
         what: the call's name in error messages.
-        hosts_timeout_s: how long to wait for the actor's host after reconnecting, in seconds.
+        hosts_timeout_s: how long to wait for the actor's host after a failure, in seconds.
+        patience_s: extends that wait for the errors of a failover.
     """
 
     def __init__(
-        self, open_call: Callable[[CallError | None], Awaitable[Any]], what: str, *, hosts_timeout_s: float = 0.0
+        self,
+        open_call: Callable[[CallError | None], Awaitable[Any]],
+        what: str,
+        *,
+        hosts_timeout_s: float = 0.0,
+        patience_s: float = 0.0,
     ) -> None:
         self._open_call = open_call
         self._what = what
         self._hosts_timeout_s = hosts_timeout_s
+        self._failover_timeout_s = max(hosts_timeout_s, patience_s)
         self._backoff = Backoff()
         self._call: Any = None
         self._messages: Any = None
         # The error that ended the last call. Cleared when the next call delivers a message.
         self._failure: CallError | None = None
-        self._hosts_until = 0.0
+        self._has_delivered = False
+        # For each class of error since then, when it first occurred.
+        self._failing_since: dict[type[CallError], float] = {}
 
     def __aiter__(self) -> Self:
         return self
@@ -132,6 +146,8 @@ class Resumed:
             else:
                 self._backoff.reset()
                 self._failure = None
+                self._has_delivered = True
+                self._failing_since.clear()
                 if warning := getattr(message, "warning", ""):  # only the messages of a state's watch have one
                     warn_once(warning)
                 return message
@@ -169,14 +185,19 @@ class Resumed:
         """Raises the error if another attempt would not help."""
         now = asyncio.get_running_loop().time()
         if _is_transient(error):
-            self._hosts_until = 0.0
-        elif self._failure is None or not isinstance(error, _HOSTLESS):
+            self._failing_since.clear()
+        elif now >= self._failing_since.setdefault(type(error), now) + self._tolerance_s(error):
             raise error
-        else:
-            self._hosts_until = self._hosts_until or now + self._hosts_timeout_s
-            if now >= self._hosts_until:
-                raise error
         self._failure = error
+
+    def _tolerance_s(self, error: CallError) -> float:
+        """Returns for how long attempts that end with this error are repeated."""
+        is_resuming = self._failure is not None
+        if isinstance(error, NoHost) and not (is_resuming or self._has_delivered):
+            return 0.0  # the actor had no host to begin with
+        if isinstance(error, _FAILOVER):
+            return self._failover_timeout_s
+        return self._hosts_timeout_s if is_resuming and isinstance(error, _AFTERMATH) else 0.0
 
 
 def _is_cancelling() -> bool:
