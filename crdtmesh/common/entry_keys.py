@@ -1,6 +1,7 @@
 """Storage keys of actor states: the actor's name, combined with the template's name for an instance of a template."""
 
 import base64
+import enum
 from typing import Final, NamedTuple, TypeAlias
 
 MESH_SYSTEM: Final = "_mesh"
@@ -32,6 +33,13 @@ SPAWN_IMPORTED: Final = ("spawn-import", "done", "EWFlag")
 
 The command does not write to Spawn's database, and an actor's state is no proof, because it may have started empty.
 """
+
+
+class RecordKind(enum.StrEnum):
+    """Whether an instance is recorded under `SPAWNED_PREFIX`, so that its bare name reaches it, or as a namesake."""
+
+    NAME = "name"
+    NAMESAKE = "namesake"
 
 
 class SystemPattern(NamedTuple):

@@ -1,17 +1,23 @@
-"""Deletion of actors: finds the entries that belong to an actor, and removes them."""
+"""Deletion of actors: finds the entries that belong to an actor, and removes them.
+
+A removal affects only what this node has. A state that is written at a majority is therefore first read from one.
+"""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
 from typing import Final
 
 from crdtmesh.crdts import registry
 from crdtmesh.crdts.removals import removal_of
 from crdtmesh.edge.unary_calls import PendingCalls
+from crdtmesh.engine.catch_up import catch_up_with_majority
 from crdtmesh.engine.engine import Engine
-from crdtmesh.engine.ports import CommitLost
-from crdtmesh.replication.errors import ReplicationError
+from crdtmesh.engine.ports import CommitLost, LevelUnreached
+from crdtmesh.replication.errors import LimitExceeded, ReplicationError
+from crdtmesh.replication.levels import MAJORITY, Level, LevelKind
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.expiry import NO_EXPIRY_MS
 from crdtmesh.replication.update import Update
@@ -24,9 +30,14 @@ from crdtmesh.runtime.messages import STATE_CHANGED, CallFailure
 from crdtmesh.runtime.state.history.offsets import PLACE_TYPE, PLACES_MARK
 from crdtmesh.runtime.state.history.reading import EventsLost, entries_of, tail_in
 from crdtmesh.runtime.state.history.rows import ROWS_MARK
+from crdtmesh.runtime.state.opaque_state import lineage_in
+from crdtmesh.runtime.turns.state_access import LOAD_TIMEOUT_NS
 
 # How many of a projection's offsets and view rows are removed in one loop iteration and one commit.
 _REMOVED_AT_ONCE: Final = 128
+
+# How many actors are deleted together, so that they share their commits and their round trips to the voters.
+_DELETED_AT_ONCE: Final = 64
 
 
 class Removal:
@@ -40,13 +51,56 @@ class Removal:
         self._engine = engine
         self._pending = pending
 
-    async def delete(self, named: ActorAddress) -> bool | CallFailure:
-        """Deletes one actor. Returns whether there was anything to remove, or the failure.
+    async def delete(self, actors: Sequence[ActorAddress]) -> list[bool] | CallFailure:
+        """Deletes actors. Returns for each whether there was anything to remove, or else the first failure.
 
-        After a failure, some entries may already be removed. Calling again removes the rest.
+        After a failure, some entries may already be removed, also of later actors. Calling again removes the rest.
         """
+        found: list[bool] = []
+        for batch in self._batches(actors):
+            results = await asyncio.gather(*map(self._delete, batch))
+            for actor, first in zip(batch, results, strict=True):
+                # A node that is near a limit may lack the capacity for a batch, but not for one actor.
+                is_crowded = isinstance(first, CallFailure) and first.code is ErrorCode.LIMIT_REACHED
+                result = await self._delete(actor) if is_crowded else first
+                if isinstance(result, CallFailure):
+                    return result._replace(message=f"actor {actor}: {result.message}")
+                found.append(result)
+        return found
+
+    def _batches(self, actors: Sequence[ActorAddress]) -> Iterator[list[ActorAddress]]:
+        """Splits a request into batches within which the order does not matter.
+
+        A repeated name may mean the same actor or its namesake. A projection is deleted alone, because the deletion of
+        its sources changes what it replays and which events it has missed.
+        """
+        batch: dict[str, ActorAddress] = {}
+        follows_projection = False
+        for actor in actors:
+            is_projection = self._is_projection(self._engine.runtime.instances.canonical(actor))
+            if is_projection or follows_projection or actor.name in batch or len(batch) == _DELETED_AT_ONCE:
+                yield list(batch.values())
+                batch = {}
+            batch[actor.name] = actor
+            follows_projection = is_projection
+        yield list(batch.values())
+
+    def _is_projection(self, actor: ActorAddress) -> bool:
+        return bool(self._engine.runtime.projections.sources.tracks.active(actor))
+
+    async def _delete(self, named: ActorAddress) -> bool | CallFailure:
         actor = self._engine.runtime.instances.resolve(named)
-        is_projection = bool(self._engine.runtime.projections.sources.tracks.active(actor))
+        if (failure := await self._fetch(actor)) is not None:
+            return failure
+        deleting = self._engine.runtime.instances.deleting
+        deleting.add(actor)
+        try:
+            return await self._remove_actor(actor)
+        finally:
+            deleting.discard(actor)
+
+    async def _remove_actor(self, actor: ActorAddress) -> bool | CallFailure:
+        is_projection = self._is_projection(actor)
         found = await self._remove_state(actor, is_projection=is_projection)
         if is_projection and not isinstance(found, CallFailure):
             removed = await self._remove([tracks_key(actor)])
@@ -63,6 +117,26 @@ class Removal:
         except (ReplicationError, CommitLost) as error:
             return CallFailure(0, ErrorCode.STORAGE_FAILED, Outcome.UNKNOWN, str(error))
         return found
+
+    async def _fetch(self, actor: ActorAddress) -> CallFailure | None:
+        """Reads a single-writer state from a majority, so that a deletion without one changes nothing."""
+        engine, state = self._engine, EntryKey(actor.system, state_key(actor), OPAQUE_TYPE)
+        if not _asks_majority(engine, state):
+            return None
+        is_known = engine.replica.read(state) is not None
+        try:
+            with suppress(LimitExceeded):  # no entry can have such a name
+                await engine.requests.read_at(state, MAJORITY, timeout_ns=LOAD_TIMEOUT_NS)
+        except LevelUnreached:
+            return CallFailure(0, ErrorCode.TIMEOUT, Outcome.NOT_APPLIED, engine.replica.lease.load_failure())
+        except CommitLost as error:
+            return CallFailure(0, ErrorCode.STORAGE_FAILED, Outcome.NOT_APPLIED, str(error))
+        is_behind = not is_known or (actor.parent and not engine.runtime.instances.is_recorded(actor))
+        if is_behind and engine.replica.read(state) is not None:
+            # The history, the record and the subscriptions may be missing too. A long transfer must not keep the state.
+            with suppress(LevelUnreached):
+                await catch_up_with_majority(engine, timeout_ns=LOAD_TIMEOUT_NS)
+        return None
 
     async def reset_projection(self, actor: ActorAddress) -> CallFailure | None:
         """Deletes a projection's state, offsets, view rows and record of missed events.
@@ -103,7 +177,9 @@ class Removal:
                 return CallFailure(0, ErrorCode.INVALID_OPERATION, Outcome.NOT_APPLIED, message)
             # Like any other change, the removal would otherwise renew the lifetime of an instance.
             ttl_ms = NO_EXPIRY_MS if self._engine.replica.lifetimes.last_ttl_of(key) else None
-            reply = await self._pending.update(Update(key, (removal,), ttl_ms=ttl_ms))
+            reply = await self._pending.update(
+                Update(key, (removal,), level=removal_level(self._engine, key), ttl_ms=ttl_ms)
+            )
             if isinstance(reply, CallFailure):
                 return reply
             found = found or reply[0] == STATE_CHANGED
@@ -120,4 +196,44 @@ class Removal:
     def _entries(self, actor: ActorAddress) -> list[EntryKey]:
         """Returns the existing entries under the actor's state key, of any data type."""
         keys = [EntryKey(actor.system, state_key(actor), name) for name in registry.names()]
-        return [key for key in keys if self._engine.replica.read(key) is not None]
+        return [
+            key for key in keys if self._engine.replica.read(key) is not None or needs_confirmation(self._engine, key)
+        ]
+
+
+async def fetch_missing(engine: Engine, key: EntryKey, level: Level | None, *, timeout_ns: int) -> None:
+    """Fetches an entry that is to be deleted and that this node lacks, if `level` or its actor requires a majority.
+
+    The type of `key` may be empty.
+
+    Raises:
+        CommitLost, LevelUnreached: nothing was changed.
+    """
+    if engine.replica.read(key) if key.type_name else engine.entries.under(key.system, key.key):
+        return
+    state = key._replace(type_name=key.type_name or OPAQUE_TYPE)
+    is_requested = level is not None and level.kind in (LevelKind.MAJORITY, LevelKind.ALL)
+    if is_requested and not key.type_name:
+        await catch_up_with_majority(engine, timeout_ns=timeout_ns)
+    elif is_requested or (level is None and _asks_majority(engine, state)):
+        await engine.requests.read_at(state, MAJORITY, timeout_ns=timeout_ns)
+
+
+def needs_confirmation(engine: Engine, key: EntryKey) -> bool:
+    """Whether a single-writer state must be removed even if it is hidden, because its removal may be in doubt."""
+    return _asks_majority(engine, key) and _has_ballot(engine, key)
+
+
+def removal_level(engine: Engine, key: EntryKey) -> Level | None:
+    """Returns the default level of a removal. A single-writer state that no turn has written has none itself."""
+    return MAJORITY if _asks_majority(engine, key) and not _has_ballot(engine, key) else None
+
+
+def _asks_majority(engine: Engine, key: EntryKey) -> bool:
+    definition = engine.runtime.instances.hosts.definition_of_state(key) if key.type_name == OPAQUE_TYPE else None
+    return definition is not None and definition.asks_majority
+
+
+def _has_ballot(engine: Engine, key: EntryKey) -> bool:
+    entry = engine.replica.written(key)
+    return entry is not None and bool(lineage_in(entry.store).stamps)

@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from crdtmesh.common.call_metadata import JOB_METADATA, TIMEOUT_METADATA
+from crdtmesh.common.entry_keys import RecordKind
 from crdtmesh.common.repeats import split_repeat
 from crdtmesh.edge.access import Access, current
 from crdtmesh.edge.adapters.invocations import address_from, has_delay, invocation_from, set_payload
@@ -151,7 +152,14 @@ class SpawnApi:
         call = self._pending.enqueue if is_enqueued else self._pending.invoke
         return await call(target, action, type_url=type_url, payload=payload, timeout_ms=timeout_ms, extra=extra)
 
-    async def spawn(self, request: protocol_pb2.SpawnRequest, *, system: str = "", revision: str = "") -> Spawned:
+    async def spawn(
+        self,
+        request: protocol_pb2.SpawnRequest,
+        *,
+        system: str = "",
+        revision: str = "",
+        restored: RecordKind | None = None,
+    ) -> Spawned:
         """Creates instances of UNNAMED templates. They are recorded on disk when this returns.
 
         If the instances subscribe to topics, this also waits until the linked nodes have their subscriptions.
@@ -160,8 +168,10 @@ class SpawnApi:
             request: names the instances.
             system: the actor system of ids that name none.
             revision: the revision of the state to restore once, as the caller wrote it; empty or 0 for the newest.
+            restored: how a backup had recorded the instances, if they come from one. The request may then be empty, by
+                which a client learns that this node understands the option.
         """
-        if not request.actors:
+        if not request.actors and restored is None:
             return _not_spawned("the request names no actor")
         wanted = _revision(revision)
         if wanted is None:
@@ -178,7 +188,7 @@ class SpawnApi:
                 instances += batch
             for start in range(0, len(instances), _SPAWNED_AT_ONCE):
                 batch = await _next_instances(request, start, system)
-                subscriptions += self._engine.woken().spawn(batch)
+                subscriptions += self._engine.woken().spawn(batch, restored)
                 outcome = Outcome.UNKNOWN
             await self._engine.committed()
         except RuntimeRefusal as refused:

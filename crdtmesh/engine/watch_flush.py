@@ -6,17 +6,9 @@ up with its peers, and then sends everything that the watch has pending.
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Callable
-from typing import Final
-
+from crdtmesh.engine.catch_up import begin_catch_up, until
 from crdtmesh.engine.engine import Engine
 from crdtmesh.replication.quorum.lease import FRESH_NS
-
-# Progress is polled, with a pause that grows from the first value to the second. That keeps hooks out of the engine's
-# loop, which every call pays for.
-_PAUSE_S_MIN: Final = 0.001
-_PAUSE_S_MAX: Final = 0.05
 
 
 async def flush_watch(engine: Engine, token: str) -> int | None:
@@ -31,9 +23,9 @@ async def flush_watch(engine: Engine, token: str) -> int | None:
     engine.woken()  # reports the latest changes to the watch
     watch = stream.watch
     reads = watch.hurry()
-    await _until(lambda: watch.reads >= reads or not stream.is_open)
+    await until(lambda: watch.reads >= reads or not stream.is_open)
     seq = watch.last_seq
-    await _until(lambda: watch.has_delivered(seq) or not stream.is_open)
+    await until(lambda: watch.has_delivered(seq) or not stream.is_open)
     return stream.messages if stream.is_open else None
 
 
@@ -42,10 +34,8 @@ async def _catch_up(engine: Engine) -> None:
     lease, clock_ns = engine.replica.lease, engine.watches.clock_ns
     if not lease.linked_peers():
         return
-    engine.woken()
     began_ns = clock_ns()
-    lease.want(began_ns)
-    round_number = lease.begin_catch_up()
+    round_number = begin_catch_up(engine)
     responded: set[str] = set()
 
     def has_caught_up() -> bool:
@@ -54,11 +44,4 @@ async def _catch_up(engine: Engine) -> None:
         peers = [peer for peer in lease.linked_peers() if may_wait or peer in responded]
         return lease.has_caught_up_with(round_number, peers)
 
-    await _until(has_caught_up)
-
-
-async def _until(condition: Callable[[], bool]) -> None:
-    pause_s = _PAUSE_S_MIN
-    while not condition():
-        await asyncio.sleep(pause_s)
-        pause_s = min(1.25 * pause_s, _PAUSE_S_MAX)
+    await until(has_caught_up)

@@ -9,6 +9,7 @@ from collections import Counter
 from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Mapping, Sequence
 from types import MappingProxyType
 
+from crdtmesh.common.entry_keys import RecordKind
 from crdtmesh.common.silence import Silence
 from crdtmesh.crdts.core.base import WHOLE, Touched
 from crdtmesh.replication.agreement.ballots import Ballot
@@ -151,6 +152,7 @@ class Runtime:
         self.liveness = parts.liveness
         self._stranded = parts.stranded
         self._expiry = parts.expiry
+        self._repairs = parts.repairs
         self._shared_calls = parts.shared_calls
         self._relay = parts.relay
         self._outbox = parts.outbox
@@ -424,7 +426,7 @@ class Runtime:
 
     # --- instances of templates
 
-    def spawn(self, instances: Sequence[ActorAddress]) -> list[InstanceTopic]:
+    def spawn(self, instances: Sequence[ActorAddress], restored: RecordKind | None = None) -> list[InstanceTopic]:
         """Records instances of templates (`Instances.spawn`) without activating them. Returns their subscriptions.
 
         Raises:
@@ -432,11 +434,14 @@ class Runtime:
         """
         if self._router.is_draining and not self._awaits_calls():
             raise ShuttingDown
-        for created in self.instances.spawn(instances, wall_ms=self._kernel.wall_ms):
+        for instance in self.instances.spawnable(instances):
+            self._expiry.end_if_due(instance)
+        for created in self.instances.spawn(instances, wall_ms=self._kernel.wall_ms, restored=restored):
             self._scheduler.spawned(created)
         subscriptions: list[InstanceTopic] = []
         for instance in instances:
-            if template := self.instances.template_of(self.instances.spawned(instance, (instance.parent,))):
+            actor = instance if restored else self.instances.spawned(instance, (instance.parent,))
+            if template := self.instances.template_of(actor):
                 subscriptions += self._channels.spawned(instance._replace(parent=template))
         return subscriptions
 
@@ -452,7 +457,8 @@ class Runtime:
         Raises:
             ReplicationError: the node is read-only; nothing was changed.
         """
-        if found := self.instances.forget(actor, wall_ms=self._kernel.wall_ms):
+        found = self.instances.forget(actor, wall_ms=self._kernel.wall_ms)
+        if actor.parent:  # a namesake may have timers without a record
             self._scheduler.stop(actor)
         found = self._channels.end(actor) or found
         self._messages.drop(actor)
@@ -685,6 +691,7 @@ class Runtime:
             self._rights.changed(key)
         if is_of_mesh or is_companion:
             self._expiry.changed(key)
+            self._repairs.changed(key)
         if is_of_mesh and self.jobs.changed(key):
             self._scheduler.companion_changed(key, touched)  # the scheduler lists jobs and their dead letters too
             return

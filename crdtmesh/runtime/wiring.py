@@ -10,6 +10,7 @@ from crdtmesh.runtime.durable.call_index import CallIndex
 from crdtmesh.runtime.durable.handoffs import Handoffs
 from crdtmesh.runtime.durable.held_values import is_needed
 from crdtmesh.runtime.durable.instance_expiry import InstanceExpiry
+from crdtmesh.runtime.durable.instance_repairs import InstanceRepairs
 from crdtmesh.runtime.durable.jobs.jobs import Jobs
 from crdtmesh.runtime.durable.jobs.pacing import Pacing
 from crdtmesh.runtime.durable.jobs.store import JobStore
@@ -162,7 +163,6 @@ class Parts:
             messages=self.messages,
             activations=self.lifecycle.by_key,
         )
-        was_rolled_back = last_lacked(kernel.replica, kernel.placement.node, Ability.RELEASE_0_6)
         self.expiry = InstanceExpiry(
             kernel,
             self.instances,
@@ -170,8 +170,9 @@ class Parts:
             self.scheduler,
             self.routes,
             is_active=self.lifecycle.activations.__contains__,
-            was_rolled_back=was_rolled_back,
+            was_rolled_back=last_lacked(kernel.replica, kernel.placement.node, Ability.RELEASE_0_6),
         )
+        self.repairs = InstanceRepairs(kernel, self.instances, self.scheduler.crons, restart=self.lifecycle.forgotten)
         self.views = ViewCalls(kernel, self.replies)
         self.scheduler.projections.sources.observers.append(self.views.changed)
         store = JobStore(kernel, self.scheduler.add_dead_letter)
@@ -300,6 +301,7 @@ class Parts:
                 TimedTask.REPEAT: (self.reproposals.tick, self.reproposals.next_ns),
                 TimedTask.RELAY: (self.stranded.tick, self.stranded.next_ns),
                 TimedTask.EXPIRE: (self.expiry.tick, self.expiry.next_ns),
+                TimedTask.REPAIR: (self.repairs.tick, self.repairs.next_ns),
                 TimedTask.LINKS: (self.liveness.check_links, self.liveness.next_links_check_ns),
                 TimedTask.DETECT: (self.liveness.check_silences, self.liveness.next_silences_check_ns),
                 TimedTask.REQUESTS: (self.requests.tick, self.requests.next_ns),

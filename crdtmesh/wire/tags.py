@@ -81,6 +81,9 @@ ON_OPEN_METADATA: Final = "crdtmesh.on-open"
 ON_CANCEL_METADATA: Final = "crdtmesh.on-cancel"
 """Metadata of `Actors.Watch`: the actions to call before the first result, and after the reader has gone."""
 
+RESTORE_METADATA: Final = "crdtmesh-restore"
+"""Metadata of `Actors.Spawn`: the instances are from a backup. The value is a `RecordKind`."""
+
 EFFECTS_MAX: Final = 1_024
 """The limit of effects in one turn. Each becomes a separate call, and a mailbox holds this many."""
 

@@ -7,7 +7,7 @@ from typing import Any, Final
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress, state_key
 from crdtmesh.runtime.definition import OPAQUE_TYPE, ActorDefinition
-from crdtmesh.runtime.durable.timer_registry import registration_key
+from crdtmesh.runtime.registry.instances import registration_key
 from crdtmesh.runtime.registry.kernel import Need
 from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.opaque_state import OpaqueState

@@ -17,7 +17,7 @@ from pathlib import Path
 
 from benchmarks.volume import stores
 from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.runtime.durable.timer_registry import registration_key
+from crdtmesh.runtime.registry.instances import registration_key
 from crdtmesh.sdk import CallError, Client
 from crdtmesh.trial.local_node import LocalNode
 from crdtmesh.wire.gen.crdtmesh.v1.kept_calls_pb2 import ListKeptCallsRequest

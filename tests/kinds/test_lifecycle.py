@@ -1,10 +1,13 @@
 """The timers, schedules and subscriptions of each kind of actor after a restart, a release, a stop or a deletion."""
 
+import asyncio
 from typing import NamedTuple
 
 import pytest
 
+from crdtmesh.sdk import CallError
 from tests.kinds.actors import PERIOD_S, RUNS, SYSTEM, Called, Subject, release, simulate, triggered
+from tests.kinds.lives import TTL_S, Instance, all_instances, survey, system_of
 from tests.kinds.table import KINDS, Kind
 
 RELEASES = {
@@ -103,3 +106,134 @@ def test_status_shows_a_schedule_until_it_is_stored():
         assert 1 == actor.runs("cron")
 
     simulate(scenario, release(triggered(), [kind]), nodes=3)
+
+
+# --- every way in with every way out
+
+
+def whole(instances):
+    return {each: each.parts for each in instances}
+
+
+async def end_all(cluster, instances):
+    """Deletes instances, and waits until all that have a ttl have expired."""
+    await asyncio.gather(*[each.end(cluster.client("n1")) for each in instances])
+    await cluster.advance(TTL_S)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_busy", [False, True], ids=["idle", "during a call"])
+def test_instance_begins_ends_and_returns_whole(is_busy):
+    instances = all_instances()
+
+    async def scenario(cluster):
+        client = cluster.client(timeout=30)
+        await asyncio.gather(*[each.begin(client) for each in instances])
+        await Instance("single-writer", "spawn", "expiry").request(client.invoke, "add")  # or its ttl would begin later
+        expiry = asyncio.ensure_future(asyncio.sleep(TTL_S - 1))
+        assert whole(instances) == await survey(cluster, instances)
+        await expiry
+        calls = [asyncio.ensure_future(each.request(client.invoke, "work", 2)) for each in instances if is_busy]
+        await cluster.advance(0.5)
+        await asyncio.gather(*[each.end(client) for each in instances], *calls)
+        await cluster.advance(6)  # the activations outlast this
+        assert [] == await client.instances(SYSTEM)
+        returning = [each for each in instances if each.way_in == "call"]
+        await asyncio.gather(*[each.begin(client) for each in returning])
+        assert whole(returning) == await survey(cluster, instances)
+
+    simulate(scenario, system_of(instances), nodes=1)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_partitioned", [False, True], ids=["together", "in a partition"])
+def test_namesakes_begin_and_end_whole(is_partitioned):
+    firsts = all_instances()
+    twins = [each._replace(is_twin=True) for each in firsts]
+    if is_partitioned:  # a minority cannot write a single-writer state
+        twins = [each for each in twins if each.family != "single-writer" or each.way_in == "spawn"]
+    instances = [*firsts, *twins]
+
+    async def scenario(cluster):
+        clients = {False: cluster.client("n1"), True: cluster.client("n3")}
+        await asyncio.gather(*[client.status() for client in clients.values()])
+        if is_partitioned:
+            cluster.partition("n3")
+            await cluster.advance(15)
+        for first in firsts:
+            await asyncio.gather(*[each.begin(clients[each.is_twin]) for each in instances if each.name == first.name])
+        if is_partitioned:
+            cluster.heal()
+        assert whole(instances) == await survey(cluster, instances)
+        await end_all(cluster, twins)
+        assert whole(each for each in firsts if each.way_out != "expiry") == await survey(cluster, instances)
+
+    simulate(scenario, system_of(instances), nodes=3)
+
+
+@pytest.mark.slow
+def test_deletion_at_a_partitioned_node_ends_an_instance_whole_or_fails():
+    instances = all_instances()
+    single_writers = [each for each in instances if each.family == "single-writer" and each.way_out != "expiry"]
+    unseen = [each for each in single_writers if each.way_in == "call"]
+
+    async def scenario(cluster):
+        office, till = cluster.client("n1"), cluster.client("n3")
+        await asyncio.gather(*[each.begin(office) for each in instances if each not in unseen])
+        await cluster.advance(3)
+        cluster.partition("n3")
+        await cluster.advance(15)
+        await asyncio.gather(*[each.begin(office) for each in unseen])
+        ends = await asyncio.gather(*[each.end(till) for each in instances], return_exceptions=True)
+        assert single_writers == [each for each, end in zip(instances, ends, strict=True) if isinstance(end, CallError)]
+        cluster.heal()
+        await cluster.advance(2 * TTL_S)
+        assert whole(single_writers) == await survey(cluster, instances)
+
+    simulate(scenario, system_of(instances), nodes=3)
+
+
+@pytest.mark.slow
+def test_declared_schedule_ends_if_the_deleting_node_crashes_before_it_can_remove_it():
+    instances = [Instance(family, "call", "client.delete") for family in ("CRDT", "stateless")]
+
+    async def scenario(cluster):
+        till = cluster.client("n3")
+        for each in instances:
+            await each.begin(till)
+            await each.request(till.schedule, "count", cron="@every 9000s")
+        await cluster.advance(10)
+        cluster.partition("n3")
+        await asyncio.gather(*[each.end(till) for each in instances])
+        cluster.crash("n3")
+        await cluster.recover()
+        assert {} == await survey(cluster, instances)
+        assert ["count", "count"] == [each.action for each in await cluster.client("n1").kept_calls()]
+
+    simulate(scenario, system_of(instances), nodes=3)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("spawner", ["n1", "n3"], ids=["majority", "minority"])
+def test_spawn_of_an_expired_instance_that_is_still_listed_lasts_for_a_ttl(spawner):
+    instances = [each for each in all_instances() if each.way_out == "expiry" and each.way_in == "call"]
+    instances.append(Instance("CRDT", "spawn", "expiry"))
+
+    async def scenario(cluster):
+        client = cluster.client(spawner)
+        await asyncio.gather(*[each.begin(client) for each in instances])
+        await cluster.advance(TTL_S - 15)
+        cluster.partition("n3")
+        await cluster.advance(25)
+        for each in instances:
+            await each.request(client.spawn)
+        await cluster.advance(1)
+        for each in instances:
+            if spawner == "n1" and each.family == "single-writer":
+                assert 0 == await each.request(client.invoke, "count", existing=True)
+        cluster.heal()
+        assert {each: each._replace(way_in="spawn").parts for each in instances} == await survey(cluster, instances)
+        await end_all(cluster, instances)
+        assert {} == await survey(cluster, instances)
+
+    simulate(scenario, system_of(instances), nodes=3)

@@ -10,7 +10,7 @@ from typing import Final, Literal, NamedTuple
 
 from crdtmesh.cli.state import once
 from crdtmesh.cli.state.restore_losses import Loss, loss_of
-from crdtmesh.common.entry_keys import split_entry_key
+from crdtmesh.common.entry_keys import RecordKind, split_entry_key
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import CrdtError
 from crdtmesh.crdts.reverting import is_same, revert, revert_two_phase_set
@@ -20,9 +20,10 @@ from crdtmesh.replication.options import OPERATIONS_PER_UPDATE_MAX
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.sdk.client.client import Client
 from crdtmesh.sdk.entries.read_values import readable
-from crdtmesh.sdk.errors import CallError
+from crdtmesh.sdk.errors import CallError, InvalidRequest
 from crdtmesh.sdk.handles import locks
 from crdtmesh.sdk.state import StateEntry
+from crdtmesh.sdk.transport.unary import spawn
 
 UPDATE_BYTES: Final = 1 << 20
 """The operations of an entry are split into updates of about this size, which is well below a request's limit."""
@@ -71,6 +72,7 @@ class Restorer:
         live = await self.client.state.get(*key, read=self.level)
         if live is not None and self.only_missing:
             return Result(key, "unchanged")
+        note = ""
         try:
             operations = _operations(saved, live)
             expiry_change = "" if live is None else _expiry_change(saved, live)
@@ -78,12 +80,14 @@ class Restorer:
                 return Result(key, "unchanged")
             if not self.is_dry_run:
                 await self._write(saved, live, operations)
+                if live is None and saved.record is not None:
+                    note = await self._record(key, saved.record)
         except (CallError, CrdtError) as error:
             if isinstance(error, CallError) and error.outcome != "not_applied":
                 raise
             return Result(key, "failed", str(error))
         if live is None:
-            return Result(key, "created")
+            return Result(key, "created", note)
         loss = loss_of(key.type_name, live.value, readable(saved.value)) if operations else Loss()
         return Result(key, "changed", lost=loss.values, effect="; ".join(filter(None, (loss.text, expiry_change))))
 
@@ -97,9 +101,17 @@ class Restorer:
                 await state.update(*key, (), write=self.level, ttl=0, without_value=True)
             for update in _updates(operations) if operations else [[]]:
                 await state.update(*key, update, write=self.level, ttl=ttl_s, without_value=True)
-        if saved.is_spawned and live is None:
-            name, parent = split_entry_key(key.key)
-            await self.client.spawn(key.system, name, parent=parent)
+
+    async def _record(self, state: EntryKey, kind: RecordKind) -> str:
+        """Records the instance of a restored state. Returns a note if that is left to the instance's next call."""
+        name, parent = split_entry_key(state.key)
+        if kind is RecordKind.NAMESAKE:
+            try:  # a node of 0.8.0 or earlier could give a namesake the bare name, and refuses this empty request
+                await spawn(self.client.unary, state.system, parent, [], None, restored=kind)
+            except InvalidRequest:
+                return "the node is too old to list this instance; call it once with its template"
+        await spawn(self.client.unary, state.system, parent, [name], None, restored=kind)
+        return ""
 
 
 def _operations(saved: SavedEntry, live: StateEntry | None) -> list[Operation]:

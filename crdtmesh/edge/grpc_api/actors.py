@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator, Sequence
 from typing import Final
 
 from crdtmesh.common.call_metadata import STORE_METADATA, TRACEPARENT, VIA_METADATA, trace_in_headers
+from crdtmesh.common.entry_keys import RecordKind
 from crdtmesh.edge.access import Access
 from crdtmesh.edge.adapters import registration
 from crdtmesh.edge.adapters.invocations import address_from
@@ -42,6 +43,7 @@ from crdtmesh.wire import payloads
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, actors_pb2_grpc
 from crdtmesh.wire.gen.spawn.actors import actor_pb2, protocol_pb2
 from crdtmesh.wire.slow_lines import ACCEPTS_PARTS
+from crdtmesh.wire.tags import RESTORE_METADATA
 
 # The limit of actors in one delete or stop request. The actors are handled sequentially, a few milliseconds each.
 ACTORS_MAX: Final = 1_000
@@ -127,10 +129,12 @@ class ActorsServicer(QueuesServicer, actors_pb2_grpc.ActorsServicer):
         self, request: protocol_pb2.SpawnRequest, context: CallerContext
     ) -> protocol_pb2.SpawnResponse:
         """Creates instances of templates. Unlike Spawn's HTTP API, it refuses a name that another actor has."""
-        spawned = await self._spawn.name_taken(request, system=self._system)
+        metadata = dict(context.invocation_metadata() or ())
+        restored = next((kind for kind in RecordKind if kind == metadata.get(RESTORE_METADATA)), None)
+        spawned = None if restored else await self._spawn.name_taken(request, system=self._system)
         if spawned is None:
-            revision = dict(context.invocation_metadata() or ()).get(REVISION_METADATA, "")
-            spawned = await self._spawn.spawn(request, system=self._system, revision=str(revision))
+            revision = str(metadata.get(REVISION_METADATA, ""))
+            spawned = await self._spawn.spawn(request, system=self._system, revision=revision, restored=restored)
         if spawned.failure is not None:
             context.set_trailing_metadata(trailers(spawned.failure.code, spawned.failure.outcome))
         return spawned.response
@@ -201,13 +205,10 @@ class ActorsServicer(QueuesServicer, actors_pb2_grpc.ActorsServicer):
     ) -> actors_pb2.DeleteActorsResponse:
         """Deletes actors with all their stored data."""
         self._engine.runtime.refuse_if_departing()
-        response = actors_pb2.DeleteActorsResponse()
-        for actor in self._named(request.actors):
-            found = await self._removal.delete(actor)
-            if isinstance(found, CallFailure):
-                raise Failed(found.code, f"actor {actor}: {found.message}", Outcome.UNKNOWN)
-            response.found.append(found)
-        return response
+        found = await self._removal.delete(self._named(request.actors))
+        if isinstance(found, CallFailure):
+            raise Failed(found.code, found.message, Outcome.UNKNOWN)
+        return actors_pb2.DeleteActorsResponse(found=found)
 
     async def InvokeStream(  # noqa: N802
         self, request_iterator: AsyncIterator[actors_pb2.CallBatch], context: CallerContext

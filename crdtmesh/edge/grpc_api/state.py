@@ -16,6 +16,7 @@ from crdtmesh.common.entry_keys import page_token
 from crdtmesh.crdts import registry
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.removals import removal_of
+from crdtmesh.edge.deletion import fetch_missing, needs_confirmation, removal_level
 from crdtmesh.edge.grpc_api.context import Context, timeout_ms_of
 from crdtmesh.edge.grpc_api.errors import WARNING_TRAILER
 from crdtmesh.edge.grpc_api.failures import Failed, answering
@@ -254,8 +255,14 @@ class StateServicer(state_pb2_grpc.StateServicer):
         """Removes an entry."""
         self._warn_if_remote(request.key.system, context)
         level = level_from_proto(request.level, request.level_options)
-        if not request.key.type and not self._engine.entries.under(*self._stored(request.key)):
-            key, removal = EntryKey(*self._stored(request.key), ""), None
+        key = EntryKey(*self._stored(request.key), request.key.type)
+        if key.type_name:
+            await self._entry_update(request.key, values_pb2.Mutations())  # an invalid key must not reach the voters
+        await fetch_missing(self._engine, key, level, timeout_ns=(timeout_ms_of(context) or TIMEOUT_DEFAULT_MS) * MS_NS)
+        if not key.type_name and not self._engine.entries.under(key.system, key.key):
+            key = key._replace(type_name=OPAQUE_TYPE)
+            is_in_doubt = (level is None or not level.is_local) and needs_confirmation(self._engine, key)
+            removal = removal_of(OPAQUE_TYPE) if is_in_doubt else None
         else:
             key, _ = await self._entry_update(request.key, values_pb2.Mutations())
             removal = removal_of(key.type_name)
@@ -267,6 +274,7 @@ class StateServicer(state_pb2_grpc.StateServicer):
         response = state_pb2.DeleteStateResponse()
         if removal is not None:
             timeout_ms = timeout_ms_of(context)
+            level = level or removal_level(self._engine, key)
             update = Update(key, (removal,), level=level, ttl_ms=NO_EXPIRY_MS, timeout_ms=timeout_ms, wants_value=False)
             if self._engine.replica.should_offload(update.parts):
                 await self._large.precompute(update)

@@ -6,9 +6,16 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from crdtmesh.common.entry_keys import INSTANCE_SEPARATOR, MESH_SYSTEM, SPAWNED_PREFIX, split_entry_key
+from crdtmesh.common.entry_keys import (
+    INSTANCE_SEPARATOR,
+    MESH_SYSTEM,
+    NAMESAKE_PREFIX,
+    SPAWNED_PREFIX,
+    RecordKind,
+    split_entry_key,
+)
 from crdtmesh.config.settings import NodeConfig
-from crdtmesh.crdts.core.values import PlainValue
+from crdtmesh.crdts.core.values import PlainValue, decode
 from crdtmesh.node.cores import make_replica
 from crdtmesh.node.data.store_access import storage_keys
 from crdtmesh.persistence.copies import file_source
@@ -29,7 +36,7 @@ class SavedEntry(NamedTuple):
         has_lifetime: it is the state of an instance whose expiry its template decides.
         has_ballot: it is a linearizable register, or the state of a single-writer actor.
         is_projection: it is the state of a projection, which is valid only together with its offsets.
-        is_spawned: it is the state of an instance that could be called without naming its template.
+        record: how its instance was recorded; None if it is not the state of a recorded instance.
     """
 
     key: EntryKey
@@ -39,7 +46,7 @@ class SavedEntry(NamedTuple):
     has_lifetime: bool
     has_ballot: bool
     is_projection: bool
-    is_spawned: bool
+    record: RecordKind | None
 
 
 class BackupEntries:
@@ -76,9 +83,6 @@ class BackupEntries:
         assert entry is not None
         state: Any = current_state(entry.store) if key.type_name == REGISTER_TYPE else None
         tags = state[2] if is_state(state) else {}
-        name, parent = split_entry_key(key.key)
-        spawned = f"{SPAWNED_PREFIX}{key.system}{INSTANCE_SEPARATOR}{name}"
-        template = self._replica.peek(EntryKey(MESH_SYSTEM, spawned, "FWWRegister"))
         lifetime = self._replica.lifetimes.of(key)
         has_lifetime = lifetime is not None and not lifetime.is_exempt
         return SavedEntry(
@@ -89,5 +93,18 @@ class BackupEntries:
             has_lifetime=has_lifetime,
             has_ballot=STAMPS_TAG in tags,
             is_projection=PLACES_TAG in tags,
-            is_spawned=template is not None and template.value() == parent,
+            record=self._record_of(key),
         )
+
+    def _record_of(self, state: EntryKey) -> RecordKind | None:
+        name, parent = split_entry_key(state.key)
+        claims = self._templates_in(SPAWNED_PREFIX, state.system, name)
+        if claims[:1] == [parent]:
+            return RecordKind.NAME
+        is_namesake = parent in claims or self._templates_in(NAMESAKE_PREFIX, state.system, name, parent)
+        return RecordKind.NAMESAKE if is_namesake else None
+
+    def _templates_in(self, prefix: str, *names: str) -> list[PlainValue]:
+        """Returns the concurrent writes of a record, beginning with the winner."""
+        record = self._replica.peek(EntryKey(MESH_SYSTEM, prefix + INSTANCE_SEPARATOR.join(names), "FWWRegister"))
+        return [] if record is None else [decode(template) for _, _, template in sorted(record.store.values())]

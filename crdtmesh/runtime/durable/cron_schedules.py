@@ -162,6 +162,10 @@ class CronSchedules:
     def _find(self, key: EntryKey) -> CachedSchedule | None:
         return self._known.get(actor_of(key), {}).get(key)
 
+    def has_declared(self, actor: ActorAddress) -> bool:
+        """Whether a schedule that an actor's code has declared is stored."""
+        return any(not each.schedule.by for each in self._known.get(actor, {}).values())
+
     def unstored(self) -> list[tuple[CronSchedule, str]]:
         """Returns the declared schedules that this node has failed to store and still retries, each with the reason."""
         return [

@@ -189,7 +189,33 @@ class InstanceExpiry:
         """Removes an instance's deadline, if it has one. Raises `ReplicationError` if the node is read-only."""
         self._deadlines.remove(instance)
 
+    def end_if_due(self, instance: ActorAddress) -> None:
+        """Prepares the spawn of an instance that has expired but is still recorded, by ending it now.
+
+        The spawn then writes every part again, so it survives another node's concurrent end. The time decides, because
+        a node without a majority hides no state. If the state was renewed elsewhere, only the timers start again.
+
+        Raises:
+            ReplicationError: the node is read-only.
+        """
+        state = self._state_of(instance) if self._instances.is_recorded(instance) else None
+        if state is None or self._has_open_deadline(state):
+            return
+        expires_ms = self._replica.expires_ms(state)
+        if self._has_lapsed(state) or (expires_ms is not None and expires_ms <= self._kernel.agreed_ms):
+            self._unregister(instance)
+            self.forget(instance)
+
     def _has_ended(self, state: EntryKey) -> bool:
+        """Whether an instance only awaits its removal. A spawn renews its deadline, while the old state remains."""
+        return self._has_lapsed(state) and not self._has_open_deadline(state)
+
+    def _has_open_deadline(self, state: EntryKey) -> bool:
+        deadline = self._deadlines.of(address_of(state.system, state.key))
+        return deadline is not None and (deadline.undated_ttl_ms > 0 or deadline.end_ms > self._kernel.agreed_ms)
+
+    def _has_lapsed(self, state: EntryKey) -> bool:
+        """Whether a state has expired, or else is missing after its instance's deadline."""
         replica = self._replica
         entry = replica.written(state)
         if entry is not None and not entry.is_hidden:
@@ -431,7 +457,7 @@ class InstanceExpiry:
             return None  # another entry has the state's key
         if deadline is not None and self._is_removal_marker(state):  # `held_values` may keep the marker for long
             return self._end_at(deadline, state)
-        if deadline is not None and self._is_held(state) and self._has_ended(state):
+        if deadline is not None and self._is_held(state) and self._has_lapsed(state):
             return self._end_at(deadline, state)
         is_recorded = self._instances.is_recorded(instance)
         if is_recorded and deadline is not None and expires_ms is not None:
@@ -441,7 +467,7 @@ class InstanceExpiry:
         has_lifetime = replica.lifetimes.of(state) is not None
         is_governed = has_lifetime or (expires_ms is not None and bool(replica.lifetimes.ttl_of(state)))
         if not is_recorded and (is_governed or state in self._ended) and replica.peek(state) is not None:
-            return None if self._has_ended(state) else _Step.RESTORE
+            return None if self._has_lapsed(state) else _Step.RESTORE
         if deadline is None:
             if is_recorded and is_governed and expires_ms is not None:
                 self._deadlines.store(instance, Deadline(0, expires_ms, state.type_name))
@@ -480,14 +506,17 @@ class InstanceExpiry:
             revisions = state._replace(type_name=SIBLINGS_TYPE)
             if state.type_name == OPAQUE_TYPE and self._replica.peek(revisions) is not None:
                 self._replica.update(revisions, [Operation("clear")], ticket=None, wall_ms=wall_ms)
-            self._instances.forget(instance, wall_ms=wall_ms)
-            self._scheduler.stop(instance)
-            self._channels.end(instance)  # unlike a deletion, it leaves the waiting messages
+            self._unregister(instance)
             if self._needs_tombstone(state):
                 self._deadlines.store_tombstone(instance)
                 self._queue(state)
             else:
                 self.forget(instance)
+
+    def _unregister(self, instance: ActorAddress) -> None:
+        self._instances.forget(instance, wall_ms=self._kernel.wall_ms)
+        self._scheduler.stop(instance)
+        self._channels.end(instance)  # unlike a deletion, it leaves the waiting messages
 
     # --- releases and rollbacks
 

@@ -16,9 +16,9 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import MESH_SYSTEM
+from crdtmesh.runtime.registry.instances import REGISTRATION_TYPE, registration_key
 
 _SEPARATOR: Final = "\x1f"
-_TYPE: Final = "EWFlag"
 
 # The most actors whose owner is checked in one loop iteration. A check costs one hash of about 1 µs for each node that
 # hosts the actor.
@@ -35,7 +35,7 @@ class TimerRegistry:
         self._candidates: deque[ActorAddress] = deque()
         # The newly spawned instances among the candidates. They are checked although they are not in `_known` yet.
         self._spawned: dict[ActorAddress, None] = {}
-        for key in sorted(replica.keys(MESH_SYSTEM, TIMED_PREFIX, _TYPE)):
+        for key in sorted(replica.keys(MESH_SYSTEM, TIMED_PREFIX, REGISTRATION_TYPE)):
             self.changed(key)
 
     def __contains__(self, actor: ActorAddress) -> bool:
@@ -104,14 +104,9 @@ class TimerRegistry:
         return bool(self._candidates)
 
 
-def registration_key(actor: ActorAddress) -> EntryKey:
-    """Returns the key of the flag that is set while an actor's timers run."""
-    return EntryKey(MESH_SYSTEM, TIMED_PREFIX + _SEPARATOR.join(actor), _TYPE)
-
-
 def registered_actor(key: EntryKey) -> ActorAddress | None:
     """Returns the actor of a `registration_key`; None for any other key."""
-    if key.type_name != _TYPE or not key.key.startswith(TIMED_PREFIX):
+    if key.type_name != REGISTRATION_TYPE or not key.key.startswith(TIMED_PREFIX):
         return None
     parts = key.key.removeprefix(TIMED_PREFIX).split(_SEPARATOR)
     return ActorAddress(parts[0], parts[1], parts[2]) if len(parts) == len(ActorAddress._fields) else None

@@ -6,22 +6,26 @@ addresses where they enter.
 
 Instances are recorded in the system `_mesh`, so all nodes know them, even after the whole mesh restarts. A
 first-writer-wins register maps each name to the template that the bare name reaches. An instance of another template
-with the same name, a *namesake*, has a record of its own.
+with the same name, a *namesake*, has a record of its own. If both were created at once, `durable.instance_repairs`
+writes that record.
 
 A call creates an instance only if it succeeds. Until then the activation is *provisional*: nothing is recorded, and the
 instance has no timers and no stored subscriptions.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from typing import Final
 
-from crdtmesh.common.entry_keys import INSTANCE_SEPARATOR, NAMESAKE_PREFIX, SPAWNED_PREFIX
+from crdtmesh.common.entry_keys import INSTANCE_SEPARATOR, NAMESAKE_PREFIX, SPAWNED_PREFIX, TIMED_PREFIX, RecordKind
+from crdtmesh.crdts.core import values
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.registers.register_fww import FWW_REGISTER
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.state.entry import EntryView
+from crdtmesh.replication.state.packed_entry import PackedEntry
+from crdtmesh.replication.state.rows import single_write_in
 from crdtmesh.runtime.address import ActorAddress, declared_as, state_key
 from crdtmesh.runtime.definition import MESH_SYSTEM, OPAQUE_TYPE, ActorDefinition, Kind, StateKind, check_name
 from crdtmesh.runtime.errors import SpawnRefused
@@ -37,6 +41,7 @@ from crdtmesh.runtime.state.linearizable_registers import is_nothing
 from crdtmesh.runtime.state.state_lineage import Lineage
 
 _TYPE: Final = "FWWRegister"
+REGISTRATION_TYPE: Final = "EWFlag"
 
 EXISTING_ONLY: Final = "asking for an existing instance"
 """The name of the feature in the message of `FeatureGate.refusal`."""
@@ -51,6 +56,7 @@ class Instances:
     Attributes:
         provisional: this node's provisional activations, by system and name. `Lifecycle` adds and removes them.
         subscribing: the provisional activations that receive this node's messages, each until a turn has ended.
+        deleting: the actors that a client is deleting at this node. Their records go after their states.
         on_recorded: is called with each instance that this node records. `InstanceExpiry` sets it.
         has_ended: returns whether the instance with this state only awaits its removal. `InstanceExpiry` sets it.
     """
@@ -64,6 +70,7 @@ class Instances:
         self.aliases = Aliases(replica)
         self.provisional: dict[tuple[str, str], Activation] = {}
         self.subscribing: dict[Activation, Turn] = {}
+        self.deleting: set[ActorAddress] = set()
         self.on_recorded: Callable[[ActorAddress], None] = lambda _: None
         self.has_ended: Callable[[EntryKey], bool] = lambda _: False
         self.hosts = hosts
@@ -166,6 +173,21 @@ class Instances:
         key = activation.key
         return key is not None and self._is_stored(key, activation.state) and not self.has_ended(key)
 
+    def has_live_state(self, instance: ActorAddress) -> bool:
+        """Like `has_stored_state`, for an instance that need not be active, and whose template may be unknown."""
+        name, template = state_key(instance), self.described(declared_as(instance))
+        types = self._replica.types_of(instance.system, name)
+        state = StateKind.MERGED if template is None else template.state
+        if state is StateKind.OPAQUE:  # its losing siblings have the same key, and may outlast it
+            types = [OPAQUE_TYPE]
+        keys = [EntryKey(instance.system, name, each) for each in types]
+        return any(self._is_stored(key, state) and not self.has_ended(key) for key in keys)
+
+    def has_registered_timers(self, instance: ActorAddress) -> bool:
+        """Whether an instance's timers and declared schedules are running (`durable.timer_registry`)."""
+        view = self._replica.peek(registration_key(instance))
+        return view is not None and view.value() is True
+
     def _is_stored(self, key: EntryKey, state: StateKind) -> bool:
         entry = self._replica.read(key)
         if entry is None or entry.is_hidden:
@@ -220,8 +242,13 @@ class Instances:
         declared = self.described(declared_as(actor))
         return declared is not None and self.aliases.action(actor, action) in declared.actions
 
-    def spawn(self, instances: Sequence[ActorAddress], *, wall_ms: int) -> list[ActorAddress]:
-        """Stores which template (`parent`) each instance was spawned from. Skips non-instances and known names.
+    def spawn(
+        self, instances: Sequence[ActorAddress], *, wall_ms: int, restored: RecordKind | None = None
+    ) -> list[ActorAddress]:
+        """Stores which template (`parent`) each instance was spawned from. Skips non-instances and known instances.
+
+        Args:
+            restored: how a backup had recorded the instances, if they come from one.
 
         Returns:
             The new instances.
@@ -233,10 +260,19 @@ class Instances:
         """
         created = []
         for address in self.spawnable(instances):
-            if self._template(address.system, address.name) is None:
-                self.remember(address, wall_ms=wall_ms)
+            if restored is RecordKind.NAME:
+                self._reclaim_name(address, wall_ms)
+            if self.remember(address, wall_ms=wall_ms, is_namesake=restored is RecordKind.NAMESAKE):
                 created.append(address)
         return created
+
+    def _reclaim_name(self, instance: ActorAddress, wall_ms: int) -> None:
+        """Frees a bare name that a namesake has taken while the instance was deleted. That namesake stays recorded."""
+        holder = self._template(instance.system, instance.name)
+        if holder and holder != instance.parent and self._recorded(_namesake_key(instance._replace(parent=holder))):
+            self._replica.update(
+                _key(instance.system, instance.name), [Operation("clear")], ticket=None, wall_ms=wall_ms
+            )
 
     def spawnable(self, instances: Sequence[ActorAddress]) -> list[ActorAddress]:
         """Returns the instances that `spawn` would store, or raises as `spawn` would. Changes nothing."""
@@ -302,24 +338,59 @@ class Instances:
     def namesake(self, instance: ActorAddress) -> str:
         """Returns a phrase for an error message if another actor has the same name as this instance; otherwise "".
 
-        A call that omits the instance's template reaches that other actor.
+        A call that omits the instance's template reaches that other actor. Another instance does not count if this one
+        is recorded too, so that spawning stays idempotent.
         """
         if self.kind(instance._replace(parent="")) is not None:
             return "an actor of its own"
         template = self._template(instance.system, instance.name)
-        return "" if template in {None, self.aliases.actor(instance).parent} else f"an instance of {template!r}"
+        return (
+            "" if template is None or self.is_recorded(self.aliases.actor(instance)) else f"an instance of {template!r}"
+        )
 
-    def remember(self, instance: ActorAddress, *, wall_ms: int) -> None:
-        """Records in the replicated state which template an instance belongs to, unless that is already recorded.
+    def remember(self, instance: ActorAddress, *, wall_ms: int, is_namesake: bool = False) -> bool:
+        """Records in the replicated state which template an instance belongs to. Returns False if it already was.
+
+        The instance gets its bare name if that is free, unless `is_namesake`.
 
         Raises:
             ReplicationError: nothing was changed.
         """
-        is_first = self._template(instance.system, instance.name) is None
-        if is_first or not self.is_recorded(instance):
-            key = _key(instance.system, instance.name) if is_first else _namesake_key(instance)
-            self._replica.update(key, [Operation("set", (instance.parent,))], ticket=None, wall_ms=wall_ms)
-            self.on_recorded(instance)
+        is_first = not is_namesake and self._template(instance.system, instance.name) is None
+        if not is_first and self.is_recorded(instance):
+            return False
+        self._store(_key(instance.system, instance.name) if is_first else _namesake_key(instance), instance, wall_ms)
+        self.on_recorded(instance)
+        return True
+
+    def record_namesake(self, instance: ActorAddress, *, wall_ms: int) -> None:
+        """Records an instance whose write has lost. It keeps its deadline. Raises like `remember`."""
+        self._store(_namesake_key(instance), instance, wall_ms)
+
+    def _store(self, key: EntryKey, instance: ActorAddress, wall_ms: int) -> None:
+        self._replica.update(key, [Operation("set", (instance.parent,))], ticket=None, wall_ms=wall_ms)
+
+    def name_registers(self) -> Iterator[EntryKey]:
+        """Yields the keys of the registers of all bare names. The caller may pause. Complexity: O(instances)."""
+        return self._replica.marked(_TYPE, SPAWNED_PREFIX)
+
+    def losing_writes(self, key: EntryKey) -> list[tuple[bytes, ActorAddress]]:
+        """Returns the writer's replica id and the instance for each write of a bare name that lost to a namesake."""
+        named = _named_in(key)
+        view = None if named is None else self._replica.peek(key)
+        if named is None or view is None or (isinstance(view, PackedEntry) and single_write_in(view.row)):
+            return []
+        writes = sorted(view.store.values())
+        _, _, winner = writes[0]
+        return [
+            (writer, ActorAddress(*named, str(values.decode(template))))
+            for _, writer, template in writes
+            if template != winner
+        ]
+
+    def has_losing_write(self, instance: ActorAddress) -> bool:
+        """Whether an instance is among the `losing_writes` of its name."""
+        return any(loser == instance for _, loser in self.losing_writes(_key(instance.system, instance.name)))
 
     def is_recorded(self, instance: ActorAddress) -> bool:
         """Whether an instance was spawned or called successfully, and not deleted since."""
@@ -370,6 +441,11 @@ class Instances:
             return None
         value = None if view is None else view.value()
         return value if isinstance(value, str) else None
+
+
+def registration_key(actor: ActorAddress) -> EntryKey:
+    """Returns the key of the flag that is set while an actor's timers run."""
+    return EntryKey(MESH_SYSTEM, TIMED_PREFIX + INSTANCE_SEPARATOR.join(actor), REGISTRATION_TYPE)
 
 
 def _key(system: str, name: str) -> EntryKey:

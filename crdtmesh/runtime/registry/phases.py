@@ -115,6 +115,8 @@ class TimedTask(enum.IntEnum):
     """Repeats under a ballot the writes that reached a linearizable register without one (`routing.reproposals`)."""
     RELAY = enum.auto()
     """Looks for outbox calls that a failed node has left in a state (`durable.stranded_outboxes`)."""
+    REPAIR = enum.auto()
+    """Checks the instances that have no record (`durable.instance_repairs`)."""
     LINKS = enum.auto()
     """Looks for live nodes that are linked to too few voters (`liveness.partial_links`)."""
     DETECT = enum.auto()

@@ -469,8 +469,7 @@ class Lifecycle:
         if self.activations.get(address) is activation:
             del self.activations[address]
         del host.activations[address]
-        # A step whose handler does not stream waits in the actor's own queue at the host, which a release would drop.
-        if activation.slots is not None or not activation.overlapping:
+        if overlapping_calls.may_release(activation):
             self._turns.columns(host).released.append(address)
 
     def _deactivate_concurrent(self, activation: Activation) -> None:
@@ -494,10 +493,10 @@ class Lifecycle:
         return [address for address in addresses if address in self.activations]
 
     def forgotten(self, instance: ActorAddress) -> None:
-        """Passivates an instance whose record is gone. If it is busy and has a state, its next call starts it again."""
+        """Passivates an instance whose record is gone. If it is busy, its next call starts it again."""
         activation = self.activations.get(instance)
         if activation is not None and not self._passivate_if_idle(activation) and not activation.is_provisional:
-            activation.has_lost_state = activation.key is not None
+            activation.has_lost_state = True
 
     def _passivate_if_idle(self, activation: Activation) -> bool:
         if activation.phase is not Phase.ACTIVE or not activation.is_idle or activation.overlapping:

@@ -155,7 +155,7 @@ class Turns:
         is_special = activation.resolves or activation.runs_concurrently or is_starting
         if turn.extra is not None and overlapping_calls.overlaps(activation, turn):
             is_special = True
-        if activation.is_provisional and self._restarts.is_leftover(activation, turn):
+        if (activation.is_provisional or self._instances.deleting) and self._restarts.is_leftover(activation, turn):
             is_special = True
         is_late = turn.deadline_ns <= now_ns  # it is routed again after a stall, and `pump` fails it
         if mailbox or not is_plain or is_special or is_late or not self._has_capacity(activation, now_ns):
@@ -187,7 +187,9 @@ class Turns:
                     break
                 self._restart(activation)
                 continue
-            elif activation.is_provisional and self._restarts.is_leftover(activation, turn):
+            elif (activation.is_provisional or self._instances.deleting) and self._restarts.is_leftover(
+                activation, turn
+            ):
                 self._replies.reply(turn, NO_PAYLOAD, b"")
             elif turn.is_existing_only and not self._instances.exists(activation):
                 # An earlier call may still create the instance.
@@ -243,7 +245,8 @@ class Turns:
         """Starts an instance again if it has ended. The host then drops its object of the actor's class too."""
         if self._restarts.begin(activation):
             self.failed_inits.discard(activation)
-            self.columns(activation.host).released.append(activation.definition.address)
+            if overlapping_calls.may_release(activation):
+                self.columns(activation.host).released.append(activation.definition.address)
 
     def _deduplicate(self, activation: Activation, turn: Turn, now_ns: int) -> Verdict:
         """Returns the verdict of a stored state on a turn that has an operation id, and ends the turn accordingly."""

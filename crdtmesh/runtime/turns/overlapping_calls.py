@@ -41,6 +41,11 @@ def are_running(activation: Activation) -> bool:
     return any(not turn.is_stream_step for turn in activation.overlapping.values())
 
 
+def may_release(activation: Activation) -> bool:
+    """Whether the host may drop an actor's object. That drops its queue, where a step waits if it does not stream."""
+    return activation.slots is not None or not activation.overlapping
+
+
 def is_reentrant(kernel: Kernel, activation: Activation, turn: Turn) -> bool:
     """Whether a handler of the same declared actor waits for the turn, directly or through other actors.
 

@@ -63,13 +63,18 @@ class Restarts:
     def is_leftover(self, activation: Activation, turn: Turn) -> bool:
         """Whether a turn is from a timer or a declared schedule of an instance that has ended.
 
-        It must not run, because its init action would store a state, and the instance would never be removed.
+        It must not run, because its init action would store a state, and the instance would never be removed. A
+        stateless instance with registered timers has not ended, because it may be a namesake that lacks its record.
         """
         definition, extra = activation.definition, turn.extra
-        if activation.key is None or extra is None or extra.caller != definition.address:
+        if extra is None or extra.caller != definition.address:
             return False
         if TICK_METADATA in extra.metadata:
             is_declared = turn.origin is Origin.TASK and turn.action in dict(definition.crons)
         else:
             is_declared = turn.origin is Origin.PLAIN and not turn.is_one_way and turn.action in dict(definition.timers)
-        return is_declared and not self._instances.exists(activation)
+        if is_declared and definition.address.parent and definition.address in self._instances.deleting:
+            return not self._instances.has_stored_state(activation)
+        if not (is_declared and activation.is_provisional) or self._instances.exists(activation):
+            return False
+        return activation.key is not None or not self._instances.has_registered_timers(definition.address)

@@ -37,6 +37,7 @@ from crdtmesh.wire.gen.crdtmesh.v1 import (
     tickets_pb2_grpc,
 )
 from crdtmesh.wire.gen.spawn.actors import actor_pb2, protocol_pb2
+from crdtmesh.wire.tags import RESTORE_METADATA
 
 Metadata: TypeAlias = Sequence[tuple[str, str]]
 
@@ -240,15 +241,23 @@ async def send(
 
 
 async def spawn(
-    unary: Unary, system: str, parent: str, names: Sequence[str], timeout: Duration | None, *, revision: int = 0
+    unary: Unary,
+    system: str,
+    parent: str,
+    names: Sequence[str],
+    timeout: Duration | None,
+    *,
+    revision: int = 0,
+    restored: str = "",
 ) -> None:
-    """Spawns instances of a template, from an earlier state if a revision is given.
+    """Spawns instances of a template, from an earlier state if a revision is given. See `RESTORE_METADATA`.
 
     Raises:
         CallError: the request failed. Spawning is idempotent, so a retry is safe.
     """
     ids = [message_of(actor_pb2.ActorId, name=name, system=system, parent=parent) for name in names]
-    metadata = ((REVISION_METADATA, str(revision)),) if revision else ()
+    options = {REVISION_METADATA: revision, RESTORE_METADATA: restored}
+    metadata = tuple((name, str(value)) for name, value in options.items() if value)
     response = await unary("Actors.Spawn", protocol_pb2.SpawnRequest(actors=ids), timeout, metadata=metadata)
     if response.status.status != protocol_pb2.OK:
         raise error_for("invalid_request", response.status.message, "not_applied")

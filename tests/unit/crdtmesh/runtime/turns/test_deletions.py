@@ -8,9 +8,9 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress, state_key
 from crdtmesh.runtime.definition import Kind
-from crdtmesh.runtime.durable.timer_registry import registration_key
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallExtra, TurnEffects
+from crdtmesh.runtime.registry.instances import registration_key
 from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.workflow import Invocation, Workflow
 from tests.unit.crdtmesh.runtime.cluster import Cluster, answer

@@ -1,0 +1,39 @@
+"""Waits until this node has the writes of other nodes, for requests that cannot name the entries that they need."""
+
+import asyncio
+from collections.abc import Callable
+from typing import Final
+
+from crdtmesh.engine.engine import Engine
+from crdtmesh.engine.ports import LevelUnreached
+
+# Progress is polled, with a pause that grows from the first value to the second. That keeps hooks out of the engine's
+# loop, which every call pays for.
+_PAUSE_S_MIN: Final = 0.001
+_PAUSE_S_MAX: Final = 0.05
+
+
+def begin_catch_up(engine: Engine) -> int:
+    """Starts to fetch the writes that the linked peers have now. Returns the number of the round."""
+    engine.woken()
+    engine.replica.lease.want(engine.watches.clock_ns())
+    return engine.replica.lease.begin_catch_up()
+
+
+async def catch_up_with_majority(engine: Engine, *, timeout_ns: int) -> None:
+    """Fetches all writes that a majority has now. Raises `LevelUnreached` if that takes longer than the timeout."""
+    lease, clock_ns = engine.replica.lease, engine.watches.clock_ns
+    until_ns = clock_ns() + timeout_ns
+    round_number = begin_catch_up(engine)
+    await until(lambda: lease.has_caught_up(round_number) or clock_ns() >= until_ns)
+    if not lease.has_caught_up(round_number):
+        reached = [voter for voter in lease.voters if lease.has_caught_up_with(round_number, [voter])]
+        raise LevelUnreached(len(reached), lease.majority, note=lease.absence_note())
+
+
+async def until(condition: Callable[[], bool]) -> None:
+    """Polls a condition until it holds."""
+    pause_s = _PAUSE_S_MIN
+    while not condition():
+        await asyncio.sleep(pause_s)
+        pause_s = min(1.25 * pause_s, _PAUSE_S_MAX)
