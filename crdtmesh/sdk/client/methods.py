@@ -248,7 +248,8 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
     async def delete(self, system: str, *names: str, parent: str = "", timeout: Duration | None = None) -> list[bool]:
         """Deletes actors: their state, and the record that an instance was spawned. A later call starts afresh.
 
-        Concurrent changes on other nodes may survive. Delayed calls to the actors remain.
+        Concurrent changes on other nodes may survive. Delayed calls to the actors remain. A single-writer actor needs a
+        majority, even if it has no state.
 
         Args:
             system: name of the actor system.
@@ -564,8 +565,8 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
             async for items in client.answers("shops", "shopping-list", "items"):
                 print(items)
 
-        A slow reader skips results. The iterator reconnects if the connection breaks or the node stops. Close it
-        (`contextlib.aclosing`) to end the watch.
+        A slow reader skips results. The iterator goes on if the connection breaks, the node stops, or the actor loses
+        its host or node. Close it (`contextlib.aclosing`) to end the watch.
 
         Args:
             system: name of the actor system.
@@ -577,7 +578,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
                 someone is watching. It is called again after a reconnect, so it must be idempotent.
             on_cancel: an action to call once when the iterator is closed or this client disappears. It is not called if
                 the watch fails or the node stops.
-            patience: the reconnect timeout in seconds, as for `watch`.
+            patience: the reconnect timeout in seconds, as for `watch`. It also extends the wait for another host.
             returns: the class of the results.
 
         Raises:
