@@ -1,10 +1,12 @@
 """The order in which durable calls start, for each kind of sender: docs/reference/durable-work.md, "Order"."""
 
 import asyncio
+import re
+from pathlib import Path
 
 import pytest
 
-from crdtmesh.sdk import System, action, follows
+from crdtmesh.sdk import Context, System, action, follows, listens
 from crdtmesh.wire.tags import EFFECTS_MAX
 from tests.kinds.actors import SYSTEM, simulate
 from tests.kinds.table import FAMILIES
@@ -100,3 +102,24 @@ def test_calls_for_the_backlog_of_a_projection_start_in_the_order_of_its_events(
     simulate(scenario, numbers.system, nodes=1)
 
     assert {"a": list(range(30))} == numbers.received
+
+
+def test_remedy_of_the_manual_keeps_the_order_across_a_retry():
+    page = (Path(__file__).parents[2] / "docs/reference/durable-work.md").read_text()
+    program = re.search(r"## Order\n.*?```python\n(.*?)```", page, re.DOTALL)[1]
+    system, attempts = System(SYSTEM), []
+
+    async def notify(parcel, status):
+        attempts.append(status)
+        if len(attempts) == 1:
+            raise ConnectionError
+
+    async def scenario(cluster):
+        for status in ("packed", "shipped", "delivered"):
+            await cluster.client().invoke(SYSTEM, "p1", "move", status, parent="parcel")
+        await cluster.advance(10)
+
+    exec(program, {"system": system, "notify": notify, "Context": Context, "action": action, "listens": listens})
+    simulate(scenario, system, nodes=1)
+
+    assert ["packed", "packed", "shipped", "delivered"] == attempts

@@ -119,3 +119,19 @@ def test_sale_of_absent_stock_runs_once_under_a_general_policy(on):
         assert [1, 2, 3] == sorted(sales)
 
     scenario()
+
+
+def test_carts_are_deleted_while_one_of_three_nodes_is_off_and_that_node_deletes_its_own_entry():
+    @simulated(shop(), seeds=[1], count=3)
+    async def scenario(cluster):
+        office, till = cluster.client("n1"), cluster.client("n3")
+        cluster.partition("n3")
+        await cluster.advance(15)
+        await office.spawn("shop", "ann", "ben", parent="cart")
+        await office.invoke("shop", "ann", "put", "milk")
+        assert [True, True, False, False] == await office.delete("shop", "ann", "ben", "cy", "ann", parent="cart")
+        await till.counter("shop", "sales").increment()
+        assert [True, False] == [await till.state.delete("shop", "sales") for _ in range(2)]
+        assert [False] == await till.delete("shop", "front")
+
+    scenario()

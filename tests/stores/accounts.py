@@ -1,4 +1,4 @@
-"""A template of single-writer actors."""
+"""Two templates of single-writer actors."""
 
 from dataclasses import dataclass
 
@@ -18,3 +18,6 @@ class Account:
     def add(self, ctx: Context[Balance], cents: int) -> int:
         ctx.state.cents += cents
         return ctx.state.cents
+
+
+system.actor("loan", unnamed=True, state=Balance)(Account)

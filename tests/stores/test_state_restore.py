@@ -107,3 +107,19 @@ async def test_backup_of_another_cluster_needs_a_flag_and_a_dry_run_counts_the_l
     with pytest.raises(AssertionError, match=r"connected node is of 'north'.*--other-cluster"):
         await restore(*at_other, endpoint=other.grpc)
     assert {"customers": 2} == await restore(*at_other, "--other-cluster", endpoint=other.grpc, field="lost")
+
+
+async def test_restored_namesake_is_listed_and_leaves_the_bare_name_to_the_first_instance(nodes, tmp_path):
+    backup = tmp_path / "night.backup"
+    node = await nodes.start("a", "--actors", "tests.stores.accounts:system")
+    async with Client(node.grpc) as client:
+        await client.invoke("shop", "42", "add", 10, parent="loan")
+        await client.invoke("shop", "42", "add", 20, parent="account")
+        await run("backup", backup, *nodes.flags("a"))
+        for parent in ("loan", "account"):
+            await client.delete("shop", "42", parent=parent)
+
+        await run("state", "restore", backup, "--prefix", "shop/", "--endpoint", node.grpc)
+
+        assert ["account", "loan"] == [each.parent for each in await client.instances("shop")]
+        assert 10 == await client.invoke("shop", "42", "add", 0)
