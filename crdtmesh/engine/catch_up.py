@@ -6,6 +6,7 @@ from typing import Final
 
 from crdtmesh.engine.engine import Engine
 from crdtmesh.engine.ports import LevelUnreached
+from crdtmesh.replication.quorum.lease import FRESH_NS
 
 # Progress is polled, with a pause that grows from the first value to the second. That keeps hooks out of the engine's
 # loop, which every call pays for.
@@ -13,7 +14,7 @@ _PAUSE_S_MIN: Final = 0.001
 _PAUSE_S_MAX: Final = 0.05
 
 
-def begin_catch_up(engine: Engine) -> int:
+def _begin_round(engine: Engine) -> int:
     """Starts to fetch the writes that the linked peers have now. Returns the number of the round."""
     engine.woken()
     engine.replica.lease.want(engine.watches.clock_ns())
@@ -24,11 +25,29 @@ async def catch_up_with_majority(engine: Engine, *, timeout_ns: int) -> None:
     """Fetches all writes that a majority has now. Raises `LevelUnreached` if that takes longer than the timeout."""
     lease, clock_ns = engine.replica.lease, engine.watches.clock_ns
     until_ns = clock_ns() + timeout_ns
-    round_number = begin_catch_up(engine)
+    round_number = _begin_round(engine)
     await until(lambda: lease.has_caught_up(round_number) or clock_ns() >= until_ns)
     if not lease.has_caught_up(round_number):
         reached = [voter for voter in lease.voters if lease.has_caught_up_with(round_number, [voter])]
         raise LevelUnreached(len(reached), lease.majority, note=lease.absence_note())
+
+
+async def catch_up_with_peers(engine: Engine) -> None:
+    """Fetches the writes of the linked peers. A peer that has not responded after `FRESH_NS` is left out."""
+    lease, clock_ns = engine.replica.lease, engine.watches.clock_ns
+    if not lease.linked_peers():
+        return
+    began_ns = clock_ns()
+    round_number = _begin_round(engine)
+    responded: set[str] = set()
+
+    def has_caught_up() -> bool:
+        responded.update(lease.awaited_peers())
+        may_wait = clock_ns() < began_ns + FRESH_NS
+        peers = [peer for peer in lease.linked_peers() if may_wait or peer in responded]
+        return lease.has_caught_up_with(round_number, peers)
+
+    await until(has_caught_up)
 
 
 async def until(condition: Callable[[], bool]) -> None:
