@@ -231,8 +231,9 @@ func makeHandler[S State](function any) (*handler, error) {
 // argument decodes the turn's payload as a value of this type.
 func (t *task) argument(kind reflect.Type) (reflect.Value, error) {
 	argument := reflect.New(kind)
-	err := decodePayload(t.typeURL, t.payload, argument.Interface())
+	err := t.context.self.mesh.decode(t.typeURL, t.payload, argument.Interface())
 	if err == nil && t.isQueued {
+		warnOfNewFields(t.typeURL, t.payload, argument.Interface())
 		err = refuseUnknown(t.typeURL, t.payload, argument.Interface())
 	}
 	if err != nil {

@@ -234,7 +234,9 @@ func (c *calls) receive(batch *wire.ReplyBatch, types map[uint32]string) error {
 		if isResent && asked != nil {
 			c.requeue(asked)
 		} else {
-			c.end(failure.Id, answer{err: failureOf(failure.Code, failure.Outcome, failure.Message, failure.Refusal)})
+			err := failureOf(failure.Code, failure.Outcome, failure.Message, failure.Refusal)
+			err.GRPCStatus = failure.GrpcStatus
+			c.end(failure.Id, answer{err: err})
 		}
 	}
 	if !c.isLeaving() || len(c.sent) > 0 {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"iter"
 	"maps"
+	"slices"
 
 	"example.com/crdtmesh/internal/wire"
 )
@@ -102,10 +103,13 @@ func (e *entries) removeKey(key string) bool {
 }
 
 // Set is the state of an [ORSet].
-type Set[T any] struct{ entries }
+type Set[T any] struct {
+	entries
+	index setIndex[T]
+}
 
 // ORSet makes the state of an actor a set in which an add wins over concurrent removals.
-func ORSet[T any]() *Set[T] { return &Set[T]{entries{now: map[string]*wire.Data{}}} }
+func ORSet[T any]() *Set[T] { return &Set[T]{entries: entries{now: map[string]*wire.Data{}}} }
 
 func (*Set[T]) typeName() string { return "ORSet" }
 
@@ -114,18 +118,40 @@ func (s *Set[T]) load(value *wire.Data) error {
 		return fmt.Errorf("expected a list for an ORSet, got %v", fromData(value))
 	}
 	s.now = make(map[string]*wire.Data, len(value.GetList().GetItems()))
+	s.index.keys = nil
 	s.commit()
 	return s.change(value.GetList().GetItems(), nil)
 }
 
 func (s *Set[T]) change(added, removed []*wire.Data) error {
 	for _, element := range removed {
-		delete(s.now, identity(element))
+		key := identity(element)
+		delete(s.now, key)
+		s.index.update(key, element, false)
 	}
 	for _, element := range added {
-		s.now[identity(element)] = element
+		key := identity(element)
+		s.now[key] = element
+		s.index.update(key, element, true)
 	}
 	return nil
+}
+
+func (s *Set[T]) rollBack() {
+	changed := slices.Clone(s.undo)
+	for _, each := range changed {
+		s.index.update(each.key, s.now[each.key], false)
+	}
+	s.entries.rollBack()
+	for _, each := range changed {
+		s.index.update(each.key, s.now[each.key], true)
+	}
+}
+
+// Clear removes all elements that this node has seen.
+func (s *Set[T]) Clear() {
+	s.entries.Clear()
+	s.index.keys = nil
 }
 
 // Add adds an element. Adding an element that is already present makes it survive concurrent removals. Add panics,
@@ -133,23 +159,26 @@ func (s *Set[T]) change(added, removed []*wire.Data) error {
 func (s *Set[T]) Add(element T) {
 	data := mustHold(element)
 	s.record("add", data)
-	s.put(identity(data), data)
+	key := identity(data)
+	s.put(key, data)
+	s.index.update(key, data, true)
 }
 
-// Remove removes an element, and reports whether it was in the set.
+// Remove removes one element, and reports whether there was one: the exact match, or else one that reads as this struct,
+// such as a record that was stored before the struct gained a field.
 func (s *Set[T]) Remove(element T) bool {
-	key := identity(mustHold(element))
-	data, isThere := s.now[key]
+	key, isThere := s.index.find(identity(mustHold(element)), s.now)
 	if isThere {
-		s.record("remove", data)
+		s.record("remove", s.now[key])
+		s.index.update(key, s.now[key], false)
 		s.drop(key)
 	}
 	return isThere
 }
 
-// Has reports whether an element is in the set.
+// Has reports whether [Set.Remove] would find an element.
 func (s *Set[T]) Has(element T) bool {
-	_, isThere := s.now[identity(mustHold(element))]
+	_, isThere := s.index.find(identity(mustHold(element)), s.now)
 	return isThere
 }
 

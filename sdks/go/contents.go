@@ -9,6 +9,7 @@ import (
 type contents struct {
 	structs      bool
 	messages     bool
+	ownReaders   bool // types with UnmarshalJSON or UnmarshalText
 	hiddenFields bool // of the Opaque API, which any interface may hold too
 }
 
@@ -29,6 +30,7 @@ func (c *contents) add(kind reflect.Type, seen map[reflect.Type]bool) {
 		return
 	}
 	seen[kind] = true
+	c.ownReaders = c.ownReaders || readsItself(kind) || kind.Kind() == reflect.Map && readsItself(kind.Key())
 	switch kind.Kind() {
 	case reflect.Interface:
 		c.hiddenFields = true

@@ -25,6 +25,9 @@ type Error struct {
 	Reason string
 	// Values are the details of a refusal.
 	Values map[string]any
+	// GRPCStatus is the code of the [StatusError] with which the called action failed, such as "not_found"; otherwise
+	// empty. The error of a job never has one.
+	GRPCStatus string
 
 	cause error
 	token string // session token that covers the call's possible changes

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"example.com/crdtmesh/internal/wire"
@@ -27,7 +28,8 @@ type Host struct {
 	accepted chan struct{} // closed when a node has accepted the actors
 	accept   sync.Once
 
-	jobsOverdue *latch // closed when the drain timeout is over
+	jobsOverdue *latch                    // closed when the drain timeout is over
+	drainEnds   atomic.Pointer[time.Time] // when that will be; nil until the host leaves
 }
 
 // Serve hosts actors of a system, and returns when the node has accepted them. The context limits only that wait.
@@ -84,6 +86,9 @@ func (h *Host) run() {
 		hasServed, err := h.serve(h.mesh.nodes[attempt%len(h.mesh.nodes)])
 		if h.leaving.isClosed() {
 			return
+		}
+		if h.mesh.isClosing.Load() {
+			break
 		}
 		if errors.Is(err, errRefused) {
 			h.endedBy = err
@@ -143,8 +148,11 @@ func (h *Host) serve(node *connection) (hasServed bool, err error) {
 	if status.GetStatus() != wire.Status_OK {
 		return false, fmt.Errorf("%w of %s: %s", errRefused, h.system, status.GetMessage())
 	}
+	accepted := newTurns(ctx, h, stream)
+	h.mesh.hostStreams.Store(accepted, true)
+	defer h.mesh.hostStreams.Delete(accepted)
 	h.accept.Do(func() { close(h.accepted) })
-	return true, newTurns(ctx, h, stream).run(first)
+	return true, accepted.run(first)
 }
 
 func (h *Host) registration() *wire.RegistrationRequest {

@@ -20,6 +20,7 @@ type jsonNode struct {
 	start    int
 	keys     []string // the names of an object's members or the indexes of an array's items, in order
 	children map[string]*jsonNode
+	invalid  []string // the names of children that are not in keys, because they read as unset; see markInvalid
 }
 
 // parseJSON returns the value that starts at or after an offset. encoding/json must have accepted or written the text.

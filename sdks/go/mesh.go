@@ -12,6 +12,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"example.com/crdtmesh/internal/wire"
@@ -29,6 +30,11 @@ type Mesh struct {
 	calls *calls
 	// stub replies to calls in place of a node. It is nil, except in a TestActor.
 	stub func(call) answer
+	// hasStrictMessages is set by [StrictMessages].
+	hasStrictMessages bool
+
+	hostStreams sync.Map // its keys are the *turns of the hosts that a node has accepted
+	isClosing   atomic.Bool
 
 	mutex     sync.Mutex
 	current   *connection   // nil while disconnected
@@ -43,9 +49,10 @@ type Mesh struct {
 
 type options struct {
 	credentials
-	addresses       []string
-	hasAddresses    bool // At was used, even if without an address
-	usesEnvironment bool
+	addresses         []string
+	hasAddresses      bool // At was used, even if without an address
+	usesEnvironment   bool
+	hasStrictMessages bool
 }
 
 // ConnectOption is an option of [Connect].
@@ -77,6 +84,7 @@ func Connect(ctx context.Context, choices ...ConnectOption) (*Mesh, error) {
 		chosen.addresses = []string{defaultAddress(chosen.usesEnvironment)}
 	}
 	mesh := &Mesh{connected: make(chan struct{}), refused: make(chan struct{}), stopped: make(chan struct{}), reason: errors.New("not connected yet")}
+	mesh.hasStrictMessages = chosen.hasStrictMessages
 	for _, address := range chosen.addresses {
 		node, err := newConnection(address, chosen)
 		if err != nil {
@@ -101,8 +109,10 @@ func Connect(ctx context.Context, choices ...ConnectOption) (*Mesh, error) {
 
 var errClosed = notApplied("not_connected", "the client was closed")
 
-// Close ends the connection. Calls in flight fail, and watches and subscriptions end.
+// Close ends the connection. Calls in flight fail, and watches and subscriptions end. Hosts end without waiting for
+// their handlers; see [Host.Leave].
 func (m *Mesh) Close() {
+	m.announceClose()
 	m.stop()
 	<-m.stopped
 	m.calls.close()

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"reflect"
 
 	"google.golang.org/protobuf/types/known/anypb"
 
@@ -22,7 +23,8 @@ type Opaque[T any] struct {
 	typeURL    string
 	text       []byte  // as it is stored
 	known      []byte  // Value before the turn, as this release encodes it
-	before     *record // the structs in Value before the turn; nil unless text has unknown fields
+	before     *record // the structs in Value before the turn; nil unless text has unknown fields or other spellings
+	hasInvalid bool    // text has fields that read as unset; see markInvalid
 	tags       map[string]string
 	nextText   []byte // the changed state, until it is committed
 	rewritten  []byte // what the turn stores even if it changes nothing: a migration, or a generated value
@@ -76,7 +78,11 @@ func (o *Opaque[T]) begin() error {
 	}
 	o.before, o.rewritten, o.isUnloaded = nil, nil, false
 	if stored != nil && !bytes.Equal(stored, o.known) {
-		if records := recordsIn(o.Value, o.known, parseJSON(stored, 0)); records.firstUnknown() != "" {
+		tree := parseJSON(stored, 0)
+		if o.hasInvalid {
+			markInvalid(tree, reflect.TypeFor[T]())
+		}
+		if records := recordsIn(o.Value, o.known, tree); records.firstUnknown() != "" || len(spellingsIn(records)) > 0 {
 			o.before = records
 		}
 	}
@@ -102,7 +108,7 @@ func (o *Opaque[T]) checkReadable() error {
 	if o.typeURL == "" {
 		return nil
 	}
-	if err := unmarshalJSON(o.text, new(T)); err != nil {
+	if _, err := unmarshalStored(o.text, new(T)); err != nil {
 		return fmt.Errorf("the stored state cannot be read back into %T: %w", o.Value, err)
 	}
 	return nil
@@ -120,7 +126,7 @@ func (o *Opaque[T]) decode() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := unmarshalJSON(text, &o.Value); err != nil {
+	if o.hasInvalid, err = unmarshalStored(text, &o.Value); err != nil {
 		return nil, fmt.Errorf("the state doesn't fit %T: %w; it was written by another version of the code", o.Value, err)
 	}
 	return text, nil

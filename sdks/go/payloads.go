@@ -32,7 +32,7 @@ func encodePayload(value any) (string, []byte, error) {
 
 // decodePayload decodes an argument or result into target. Without a payload, target is unchanged.
 func decodePayload(typeURL string, payload []byte, target any) error {
-	if typeURL == "" || strings.HasSuffix(typeURL, ".Noop") {
+	if isNothing(typeURL) {
 		return nil
 	}
 	if isJSON(typeURL) {
@@ -43,7 +43,7 @@ func decodePayload(typeURL string, payload []byte, target any) error {
 		offsets, _ := bytesField(payload, nilsField)
 		return unmarshalJSON(withNils(text, offsets), target)
 	}
-	name := typeURL[strings.LastIndexByte(typeURL, '/')+1:]
+	name := typeNameOf(typeURL)
 	if message, isMessage := target.(proto.Message); isMessage && message.ProtoReflect().IsValid() && string(proto.MessageName(message)) == name {
 		return proto.Unmarshal(payload, message)
 	}
@@ -66,6 +66,10 @@ func decodePayload(typeURL string, payload []byte, target any) error {
 	}
 	return fmt.Errorf("expected a %v, got a %s", reflect.TypeOf(target).Elem(), name)
 }
+
+func typeNameOf(typeURL string) string { return typeURL[strings.LastIndexByte(typeURL, '/')+1:] }
+
+func isNothing(typeURL string) bool { return typeURL == "" || strings.HasSuffix(typeURL, ".Noop") }
 
 func isJSON(typeURL string) bool {
 	return typeURL == jsonType || strings.HasSuffix(typeURL, "JSONType")

@@ -90,6 +90,9 @@ func (r *record) findUnknown(stored *jsonNode) {
 	if !stored.isObject() {
 		return
 	}
+	for _, name := range stored.invalid {
+		r.unknown = append(r.unknown, member{name, string(stored.child(name).text)})
+	}
 	for _, name := range stored.keys {
 		declared, isDeclared := fieldNamed(r.kind, name)
 		if !isDeclared && r.written.child(name) == nil || r.isUnsetOneof(name) && declared.hasUnknownMember(stored.child(name)) {
@@ -102,7 +105,11 @@ func (r *record) findUnknown(stored *jsonNode) {
 
 func (r *record) isUnsetOneof(name string) bool {
 	field, _ := fieldNamed(r.kind, name)
-	return field.isOneof() && (r.written.child(field.key) == nil || r.written.child(field.key).isNull())
+	return field.isOneof() && r.isUnset(field)
+}
+
+func (r *record) isUnset(field jsonField) bool {
+	return r.written.child(field.key) == nil || r.written.child(field.key).isNull()
 }
 
 // isReadByMethod reports whether the type's UnmarshalJSON reads an undeclared field, as one that renames a field does.
@@ -158,14 +165,16 @@ func (r *record) firstUnknown() string {
 	return ""
 }
 
-// withUnknown returns text, the JSON of a changed state, with the unknown fields of the state before put back.
+// withUnknown returns text, the JSON of a changed state, with the unknown fields and spellings of the state before.
 func withUnknown(before *record, value any, text []byte) ([]byte, error) {
 	after := recordsIn(value, text, nil)
 	if unclear := matchRecords(before, after); unclear != nil {
 		return nil, unclearPlace(unclear, value, "run crdtmesh actors migrate --drop")
 	}
 	var additions []splice
+	spelt := spellingsIn(before)
 	for _, each := range after.descendants() {
+		additions = append(additions, spelt.splices(each)...)
 		closing, separator := each.written.end()-1, ","
 		if len(each.written.keys) == 0 {
 			separator = ""
@@ -198,6 +207,9 @@ func (r *record) inherited() (fields []member) {
 	for _, field := range r.match.unknown {
 		_, isDeclared := fieldNamed(r.kind, field.name)
 		isFree := !isDeclared && r.written.child(field.name) == nil || r.isUnsetOneof(field.name)
+		if slices.Contains(r.match.stored.invalid, field.name) {
+			isFree = r.isUnset(fieldInAnyForm(r.kind, field.name))
+		}
 		if isFree && !r.isReadByMethod(field) {
 			fields = append(fields, field)
 			warnOfGuess(r.match, r)

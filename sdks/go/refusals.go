@@ -43,7 +43,7 @@ func (e *Error) refused(text string) *Error {
 func failureOfTurn(err error) *wire.TurnFailure {
 	var known *Error
 	if !errors.As(err, &known) || known.Reason == "" {
-		return &wire.TurnFailure{Message: err.Error()}
+		return &wire.TurnFailure{Message: err.Error(), GrpcStatus: statusCodeOf(err)}
 	}
 	values := known.Values
 	if values == nil {

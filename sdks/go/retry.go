@@ -30,7 +30,9 @@ type Retry struct {
 	// On reports whether an error is worth retrying; nil retries all errors. Panics are always retried.
 	//
 	// If it accepts [ErrRightsUnreachable] but not every [ErrInsufficientRights], a sale whose stock is at an absent node
-	// is retried too, with its whole handler. The node makes that decision, so On gets both errors when the host starts.
+	// is retried too, with its whole handler. That error arises at the node, after the handler has returned, where On
+	// cannot be called. [Mesh.Serve] therefore calls On in advance with a sample of each error, and registers the answer.
+	// On must depend only on its argument, and should neither count nor log errors.
 	On func(error) bool
 }
 

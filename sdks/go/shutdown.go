@@ -2,11 +2,14 @@ package crdtmesh
 
 import (
 	"context"
+	"math"
 	"os"
 	"os/signal"
 	"sync"
 	"syscall"
 	"time"
+
+	"example.com/crdtmesh/internal/wire"
 )
 
 // DefaultDrainTimeout is how long [Host.Leave] waits for running jobs if its context has no deadline.
@@ -66,7 +69,7 @@ func (h *Host) LeaveOnSignal(drainTimeout time.Duration) error {
 	case <-h.ended:
 		return h.endedBy
 	}
-	h.leaving.close()
+	h.beginLeave(drainTimeout)
 	first, timeout := time.Now(), time.After(drainTimeout)
 	for isWaiting := true; isWaiting; {
 		select {
@@ -85,7 +88,7 @@ func (h *Host) LeaveOnSignal(drainTimeout time.Duration) error {
 }
 
 func (h *Host) drain(ctx context.Context, timeout time.Duration) error {
-	h.leaving.close()
+	h.beginLeave(timeout)
 	defer time.AfterFunc(timeout, h.jobsOverdue.close).Stop()
 	select {
 	case <-h.ended:
@@ -94,5 +97,49 @@ func (h *Host) drain(ctx context.Context, timeout time.Duration) error {
 		h.stop()
 		<-h.ended
 		return ctx.Err()
+	}
+}
+
+func (h *Host) beginLeave(drainTimeout time.Duration) {
+	ends := time.Now().Add(drainTimeout)
+	h.drainEnds.Store(&ends)
+	h.leaving.close()
+}
+
+// drainLeftMs returns what remains of the drain timeout.
+func (h *Host) drainLeftMs() uint32 {
+	ends := h.drainEnds.Load()
+	if ends == nil {
+		return 0
+	}
+	return uint32(min(max(0, time.Until(*ends).Milliseconds()), math.MaxUint32))
+}
+
+// announceClose tells the nodes that this client's hosts end on purpose, because a node raises an alert for a host that
+// vanishes. It waits until they have read that, or for returnTime, but not for any handler.
+func (m *Mesh) announceClose() {
+	m.isClosing.Store(true)
+	ctx, cancel := context.WithTimeout(context.Background(), returnTime)
+	defer cancel()
+	var announcements sync.WaitGroup
+	for key := range m.hostStreams.Range {
+		open := key.(*turns)
+		go open.leaveAtOnce()
+		announcements.Go(func() {
+			select {
+			case <-open.life.Done():
+			case <-ctx.Done():
+			}
+		})
+	}
+	announcements.Wait()
+}
+
+// leaveAtOnce sends the finished answers and `leaving`, and half-closes the stream, which the node then ends.
+func (t *turns) leaveAtOnce() {
+	t.sending.Lock()
+	defer t.sending.Unlock()
+	if t.send() == nil && t.stream.send(&wire.HostBatch{Leaving: true}) == nil {
+		_ = t.stream.endSending() // Close cancels the stream in any case
 	}
 }

@@ -89,3 +89,22 @@ func TestJobThatArrivesAfterTheDrainTimeoutDoesNotPreventAShutdown(t *testing.T)
 	confirmLeaving(t, stream)
 	wait()
 }
+
+func TestHostAnnouncesItsLeaveWithWhatRemainsOfItsDrainTimeout(t *testing.T) {
+	for name, isGraceful := range map[string]bool{"Leave": true, "Close": false} {
+		node := newFakeNode(t)
+		host, stream := node.serve(t, NewActor("work", Stateless))
+		if isGraceful {
+			host.beginLeave(time.Hour)
+		} else {
+			go node.mesh.Close()
+		}
+		batch, err := stream.Receive()
+		for err == nil && !batch.GetLeaving() {
+			batch, err = stream.Receive()
+		}
+		if err != nil || isGraceful != (batch.GetDrainLeftMs() > 0) {
+			t.Errorf("%s: got %v, %v", name, batch, err)
+		}
+	}
+}

@@ -29,7 +29,8 @@ type Status struct {
 //	return nil, crdtmesh.StatusError("not_found", name)
 //
 // It may be wrapped. Like any error, it rolls the turn back. A caller that does not use the contract gets a
-// handler_error. StatusError panics unless the code is the name of a gRPC error status in lower case.
+// handler_error with the code in [Error.GRPCStatus]. StatusError panics unless the code is the name of a gRPC error
+// status in lower case.
 func StatusError(code, message string) error {
 	if !slices.Contains(statusCodes, code) {
 		panic(fmt.Sprintf("StatusError: expected one of the codes %s, got %q", strings.Join(statusCodes, ", "), code))
@@ -41,6 +42,15 @@ func StatusError(code, message string) error {
 func (s *Status) Code() string { return s.code }
 
 func (s *Status) Error() string { return s.code + ": " + s.message }
+
+// statusCodeOf returns the code of the [StatusError] in err, or "".
+func statusCodeOf(err error) string {
+	var status *Status
+	if errors.As(err, &status) {
+		return status.code
+	}
+	return ""
+}
 
 // failWithStatus rolls a turn back and answers with the status in err. It does nothing and returns false if there is no
 // status, or the caller cannot get one.

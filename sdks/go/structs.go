@@ -51,8 +51,9 @@ func (r *readKeys[V]) replacement(key string, stored *wire.Data, value V) *wire.
 
 // structEncoder converts the JSON of a value that holds structs. The zero value is for a value that is not an edit.
 type structEncoder struct {
-	records map[int]*record          // the structs that have a stored match, by the offset of their JSON
+	records map[int]*record          // the structs, by the offset of their JSON
 	sources map[*jsonNode]*wire.Data // the parts of the stored value, by their JSON
+	spelt   spellings
 }
 
 // structData converts a value that holds structs.
@@ -77,6 +78,7 @@ func editedData[V any](stored *wire.Data, value V) (*wire.Data, error) {
 	}
 	storedText, _ := json.Marshal(fromData(stored)) // mustRead has done the same
 	storedTree := parseJSON(storedText, 0)
+	markInvalid(storedTree, reflect.TypeFor[V]())
 	before := recordsIn(former, formerText, storedTree)
 	for _, each := range before.descendants() {
 		each.pointee = reflect.Value{} // each read makes new pointers, so they identify nothing
@@ -85,12 +87,10 @@ func editedData[V any](stored *wire.Data, value V) (*wire.Data, error) {
 	if unclear := matchRecords(before, after); unclear != nil {
 		return nil, unclearPlace(unclear, value, "remove the value before you write it")
 	}
-	encoder := structEncoder{records: map[int]*record{}, sources: map[*jsonNode]*wire.Data{}}
+	encoder := structEncoder{records: map[int]*record{}, sources: map[*jsonNode]*wire.Data{}, spelt: spellingsIn(before)}
 	encoder.addSources(storedTree, stored)
 	for _, each := range after.descendants() {
-		if each.match != nil {
-			encoder.records[each.written.start] = each
-		}
+		encoder.records[each.written.start] = each
 	}
 	return encoder.encode(reflect.ValueOf(value), parseJSON(text, 0), nil, 0)
 }
@@ -122,7 +122,8 @@ func (e structEncoder) encode(value reflect.Value, written, stored *jsonNode, de
 	}
 	entries := map[string]*wire.Data{}
 	source := stored.child
-	if edited := e.records[written.start]; edited != nil {
+	edited := e.records[written.start]
+	if edited != nil && edited.match != nil {
 		source = edited.match.stored.field
 		for _, field := range edited.inherited() {
 			entries[field.name] = e.sources[source(field.name)]
@@ -134,6 +135,9 @@ func (e structEncoder) encode(value reflect.Value, written, stored *jsonNode, de
 		var err error
 		if items[i], err = e.encode(parts[key], written.child(key), source(key), depth+1); err != nil {
 			return nil, errorAt(key, err)
+		}
+		if edited != nil {
+			key = e.spelt.nameOf(edited, key)
 		}
 		if written.isObject() && entries[key] == nil {
 			entries[key] = items[i]

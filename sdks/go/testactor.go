@@ -151,7 +151,7 @@ func stubMesh(reply func(call) answer) *Mesh {
 
 // callersError returns the error that a node would report for a failed turn.
 func callersError(failure *wire.TurnFailure, cause error) error {
-	err := &Error{Code: "handler_error", Outcome: NotApplied, Message: failure.GetMessage(), cause: cause}
+	err := &Error{Code: "handler_error", Outcome: NotApplied, Message: failure.GetMessage(), GRPCStatus: failure.GetGrpcStatus(), cause: cause}
 	if failure.GetUnknownAction() {
 		err.Code = "unknown_action"
 	}

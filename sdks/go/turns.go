@@ -99,9 +99,9 @@ func (t *turns) write() {
 		t.sending.Lock()
 		err := t.send()
 		if err == nil && mayLeave {
-			hasSentLeaving, err = true, t.stream.send(&wire.HostBatch{Leaving: true})
+			hasSentLeaving, err = true, t.stream.send(&wire.HostBatch{Leaving: true, DrainLeftMs: t.host.drainLeftMs()})
 		} else if err == nil && isDraining && !isFinishing {
-			isFinishing, err = true, t.stream.send(&wire.HostBatch{Finishing: true})
+			isFinishing, err = true, t.stream.send(&wire.HostBatch{Finishing: true, DrainLeftMs: t.host.drainLeftMs()})
 		}
 		t.sending.Unlock()
 		if err != nil {

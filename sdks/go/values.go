@@ -176,14 +176,11 @@ func As[T any](value any) (T, error) {
 		return found, nil
 	}
 	var found T
-	text, err := marshalJSON(value)
-	if err == nil {
-		err = unmarshalJSON(text, &found)
-	}
-	if err != nil {
+	if err := readStored(value, reflect.ValueOf(&found).Elem()); err != nil {
 		if state, isState := jsonState(value); isState {
 			return As[T](state)
 		}
+		text, _ := marshalJSON(value)
 		return *new(T), fmt.Errorf("expected a %T, got %.64s: %w", found, text, err)
 	}
 	return found, nil

@@ -3,13 +3,20 @@ package crdtmesh
 import (
 	"log/slog"
 	"sync"
+	"sync/atomic"
 )
 
 // warningTrailer is the trailer in which a node warns about a request that has succeeded.
 const warningTrailer = "crdtmesh-warning"
 
 // warned has the warnings that were logged. There are a few for each remote system and each declared action.
-var warned sync.Map
+var (
+	warned      sync.Map
+	warnedCount atomic.Int32
+)
+
+// warningsMax is far above that number. It bounds the warnings that quote a name which a caller has chosen.
+const warningsMax = 10_000
 
 // warnOnce logs a warning, unless it is empty or was logged before. A node repeats its warning with every response.
 func warnOnce(warning string) {
@@ -20,6 +27,12 @@ func warnOnce(warning string) {
 
 // isFirst records a warning, and reports whether it is new.
 func isFirst(warning string) bool {
+	if warnedCount.Load() >= warningsMax {
+		return false
+	}
 	_, isRepeat := warned.LoadOrStore(warning, true)
+	if !isRepeat {
+		warnedCount.Add(1)
+	}
 	return !isRepeat
 }

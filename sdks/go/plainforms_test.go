@@ -1,0 +1,61 @@
+package crdtmesh
+
+import (
+	"encoding/json"
+	"net"
+	"reflect"
+	"slices"
+	"testing"
+)
+
+// colour is an enum whose lenient method reads anything else as its first value.
+type colour int
+
+var colourNames = []string{`"none"`, `"red"`, `"blue"`}
+
+func (c colour) MarshalJSON() ([]byte, error) { return []byte(colourNames[c]), nil }
+
+func (c *colour) UnmarshalJSON(text []byte) error {
+	*c = colour(max(0, slices.Index(colourNames, string(text))))
+	return nil
+}
+
+// euroCents are euros in JSON.
+type euroCents int
+
+func (c *euroCents) UnmarshalJSON(text []byte) error {
+	var euros float64
+	err := json.Unmarshal(text, &euros)
+	*c = euroCents(euros * 100)
+	return err
+}
+
+func expectRead[T any](t *testing.T, expected T, stored any) {
+	t.Helper()
+	if found, err := As[T](fromData(mustHold(stored))); err != nil || !reflect.DeepEqual(expected, found) {
+		t.Errorf("expected %v, got %v, %v", expected, found, err)
+	}
+}
+
+func expectReadBack[T any](t *testing.T, value T) {
+	t.Helper()
+	expectRead(t, value, value)
+}
+
+func TestTypesWithMethodsAreReadBackFromTheirPlainForm(t *testing.T) {
+	expectValue(t, []any{2}, []colour{2})
+	expectReadBack(t, colour(2))
+	expectReadBack(t, net.IP{10, 0, 0, 1})
+	expectReadBack(t, map[string][][1]colour{"a": {{1}, {2}}})
+	expectReadBack(t, []json.RawMessage{[]byte(`{"a":1}`), []byte(`[1]`)})
+	expectReadBack(t, struct{ Colours []colour }{[]colour{2}})
+}
+
+func TestOwnMethodReadsWhatOtherLanguagesStore(t *testing.T) {
+	expectRead(t, []colour{2, 1, 0}, []any{"blue", 1, 7})
+	expectRead(t, []euroCents{300, 250}, []any{3, 2.5})
+	expectRead(t, json.RawMessage(`[1,2]`), []any{1, 2})
+	if found, err := As[net.IP]([]any{int64(256)}); err == nil {
+		t.Errorf("expected an error, got %v", found)
+	}
+}

@@ -1,0 +1,56 @@
+package crdtmesh
+
+import (
+	"encoding/json"
+	"testing"
+
+	"example.com/crdtmesh/internal/wire"
+)
+
+func TestRemoveTakesTheExactElementAndThenOneThatReadsAsIt(t *testing.T) {
+	tea := cartLine{Item: "tea"}
+	state := ORSet[cartLine]()
+	_ = state.load(mustHold([]any{tea, object{"item": "tea"}, object{"item": "tea", "hot": true}, "no record"}))
+	for range 2 {
+		for left := 3; left > 0; left-- {
+			if !state.Has(tea) || !state.Remove(tea) || left != state.Len() || state.now[identity(mustHold(tea))] != nil {
+				t.Fatalf("expected %d elements without the exact one, got %v", left, state.now)
+			}
+		}
+		if state.Has(tea) || state.Remove(tea) {
+			t.Error("expected no further tea")
+		}
+		state.rollBack()
+	}
+	if state.Clear(); state.Has(tea) {
+		t.Error("expected no tea in an empty set")
+	}
+}
+
+type countedFee struct{ Table int }
+
+var feeReads int
+
+func (f *countedFee) UnmarshalJSON(text []byte) error {
+	type plain countedFee
+	feeReads++
+	return json.Unmarshal(text, (*plain)(f))
+}
+
+func TestHasFollowsOtherWritersAndReadsEachElementOnce(t *testing.T) {
+	feeReads = 0
+	state := ORSet[countedFee]()
+	for table := range 100 {
+		wasThere := state.Has(countedFee{table})
+		_ = state.change([]*wire.Data{mustHold(object{"table": table})}, nil)
+		if wasThere || !state.Has(countedFee{table}) {
+			t.Fatalf("expected table %d only after its addition", table)
+		}
+	}
+	if feeReads != 100 {
+		t.Errorf("expected 100 reads, got %d", feeReads)
+	}
+	if _ = state.change(nil, []*wire.Data{mustHold(object{"table": 7})}); state.Has(countedFee{7}) {
+		t.Error("expected table 7 to be removed")
+	}
+}
