@@ -10,7 +10,8 @@ import psutil
 import pytest
 
 from crdtmesh.errors import StartError
-from crdtmesh.sdk import Client
+from crdtmesh.node.actors.command_host import CommandHost
+from crdtmesh.sdk import CallError, Client
 from tests.e2e.cli import eventually
 from tests.e2e.test_releases import get, warning
 from tests.e2e.watch import have_ended, status
@@ -33,6 +34,17 @@ class Desk:
     @action
     def pid(self, ctx) -> int:
         return os.getpid()
+"""
+
+# A further action, and a limit of one second instead of a minute.
+BLOCKING = """
+    @action
+    def block(self, ctx, seconds: float) -> None:
+        time.sleep(seconds)
+
+import time
+from crdtmesh.sdk.host import deadline_watch, host
+host.PROCESS_WATCH = deadline_watch.DeadlineWatch(1)
 """
 
 
@@ -141,3 +153,47 @@ async def test_host_that_vanishes_is_reported_until_its_actors_return(nodes, hos
     assert not await warning(node, "vanished")
     assert "crdtmesh_vanished_hosts 0" in await metrics(node)
     assert 1 == node.log_path.read_text().count("host.vanished")
+
+
+async def test_command_that_makes_its_output_non_blocking_leaves_the_log_pipe_blocking(tmp_path):
+    program = "import os; os.set_blocking(1, False); os.set_blocking(2, False); print('last words', end='')"
+    has_ended = asyncio.Event()
+    command = CommandHost(
+        shlex.join([sys.executable, "-c", program]),
+        "id",
+        socket=tmp_path / "node.sock",
+        stop_timeout_s=1,
+        on_refused=has_ended.set,
+        has_registered=lambda: False,
+        keeps_trying=None,
+    )
+    log, writer = os.pipe()
+    original = os.dup(2)
+    os.dup2(writer, 2)
+    try:
+        command.start()
+        await has_ended.wait()
+        await command.stop()
+        assert os.get_blocking(2)
+        assert b"last words" in await asyncio.to_thread(os.read, log, 4_096)
+    finally:
+        os.dup2(original, 2)
+        for descriptor in (log, writer, original):
+            os.close(descriptor)
+
+
+async def test_blocked_host_is_restarted_only_after_the_deadline_of_its_turn(nodes, host, tmp_path):
+    (tmp_path / "inn.py").write_text(ACTORS + BLOCKING)
+    node = await nodes.start("a", "--host-command", host("desk"))
+    first = await pid_of(node, "desk")
+    async with Client(node.grpc) as client:
+        await client.invoke("inn", "desk", "block", 1.5, timeout=200)
+        with pytest.raises(CallError):
+            await client.invoke("inn", "desk", "block", 200, timeout=1)
+
+    async def has_restarted():
+        return 2 == node.log_path.read_text().count("host has started") and await is_ready(node)
+
+    assert await eventually(has_restarted)
+    assert first != await pid_of(node, "desk")
+    assert "in block" in node.log_path.read_text()

@@ -8,21 +8,54 @@ them if the node dies, which needs no help from the host, and also works while i
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 import os
-from collections.abc import Awaitable, Callable
+import stat
+import subprocess
+import sys
+from collections.abc import Awaitable, Callable, Iterator
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from crdtmesh.common import processes
 from crdtmesh.common.operating_system import SOCKET_PATH_SIZE_BYTES_MAX
+from crdtmesh.node.actors import log_relay
 from crdtmesh.node.actors.supervisor import STOP_TIMEOUT_S_MIN, Supervisor, process_options
-from crdtmesh.observability import logs
+from crdtmesh.observability import journal, logs
 from crdtmesh.wire.tags import COMMAND_ID_VARIABLE
 
 _LOG: Final = logging.getLogger(__name__)
 
 _STDERR: Final = 2
+
+# How long the end of a command waits for its last lines. A relay whose reader is slower finishes on its own.
+_RELAY_TIMEOUT_S: Final = 1.0
+
+
+class _Output(NamedTuple):
+    """Where a command writes, the variables that describe this, and the relay to the node's log if there is one."""
+
+    descriptor: int
+    variables: dict[str, str]
+    relay: subprocess.Popen[bytes] | None
+
+
+@contextlib.contextmanager
+def _log_output() -> Iterator[_Output]:
+    """Yields the output for a new command. It is the node's log, because scripts read stdout for the ready line."""
+    mode = os.fstat(_STDERR).st_mode
+    if not (stat.S_ISFIFO(mode) or stat.S_ISSOCK(mode)):  # a file or a terminal can be shared
+        yield _Output(_STDERR, {}, None)
+        return
+    # Not a subprocess of asyncio, which would kill it when the loop closes.
+    command = [sys.executable, "-I", "-S", log_relay.__file__]
+    relay = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, start_new_session=True)  # noqa: S603
+    assert relay.stdin is not None
+    with relay.stdin as pipe:
+        found = os.fstat(pipe.fileno())
+        variables = {"JOURNAL_STREAM": f"{found.st_dev}:{found.st_ino}"} if journal.is_journal(sys.stderr) else {}
+        yield _Output(pipe.fileno(), variables, relay)
 
 
 class _Run(NamedTuple):
@@ -30,6 +63,7 @@ class _Run(NamedTuple):
 
     guard: asyncio.subprocess.Process
     members: processes.Descendants
+    relay: subprocess.Popen[bytes] | None
 
 
 class CommandHost(Supervisor):
@@ -70,17 +104,19 @@ class CommandHost(Supervisor):
         )
         assert guard.stdin is not None
         try:
-            child = await asyncio.create_subprocess_shell(
-                self.name,
-                stdin=asyncio.subprocess.DEVNULL,
-                stdout=_STDERR,  # the node's log, because scripts read its standard output for the ready line
-                **process_options({**os.environ, **self._variables, marker: "1"}),
-            )
+            with _log_output() as output:
+                child = await asyncio.create_subprocess_shell(
+                    self.name,
+                    stdin=asyncio.subprocess.DEVNULL,
+                    stdout=output.descriptor,
+                    stderr=output.descriptor,
+                    **process_options({**os.environ, **self._variables, **output.variables, marker: "1"}),
+                )
         except BaseException:
             guard.stdin.close()
             raise
         guard.stdin.write(b"%d\n" % child.pid)
-        self._run = _Run(guard, processes.Descendants(guard.pid, marker, session=child.pid))
+        self._run = _Run(guard, processes.Descendants(guard.pid, marker, session=child.pid), output.relay)
         return child
 
     async def _exit_code(self) -> int:
@@ -95,10 +131,13 @@ class CommandHost(Supervisor):
     async def _end_child(self, timeout_s: float) -> None:
         if self._run is None:
             return
-        guard, members = self._run
+        guard, members, relay = self._run
         for pid in await asyncio.to_thread(members.end, timeout_s):
             logs.event(_LOG, logging.WARNING, "host.killed", pid=pid, host=self.name)
         assert guard.stdin is not None
         guard.stdin.close()
         await guard.wait()
+        if relay is not None:
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                await asyncio.to_thread(relay.wait, _RELAY_TIMEOUT_S)
         self._run = None

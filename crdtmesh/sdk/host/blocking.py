@@ -13,7 +13,7 @@ import os
 import sys
 import threading
 import traceback
-from typing import Final
+from typing import Final, NoReturn
 
 _CHECKS: Final = 20
 """How often the loop is checked within one time limit. The host ends after this many missed checks in a row.
@@ -76,9 +76,14 @@ class BlockingWatch:
                 self._missed = 0
                 self._disarm()
             if self._missed > _CHECKS and not self._is_armed:
-                os.write(2, f"Timeout ({self._limit_s:g} s)! The event loop is blocked.\n".encode())
-                faulthandler.dump_traceback(sys.__stderr__ or 2)
-                os._exit(1)
+                exit_with_stacks(self._limit_s)
+
+
+def exit_with_stacks(limit_s: float) -> NoReturn:
+    """Ends a process whose loop was blocked for this long, and prints the stack of every thread."""
+    os.write(2, f"Timeout ({limit_s:g} s)! The event loop is blocked.\n".encode())
+    faulthandler.dump_traceback(sys.__stderr__ or 2)
+    os._exit(1)
 
 
 def is_in_debugger(thread: int) -> bool:

@@ -37,12 +37,14 @@ from crdtmesh.sdk.host.actor_table import StreamError
 from crdtmesh.sdk.host.blocking import BlockingWatch
 from crdtmesh.sdk.host.calls import HostCalls
 from crdtmesh.sdk.host.child_processes import STOP_SIGNALS, ChildProcesses
+from crdtmesh.sdk.host.deadline_watch import PROCESS_WATCH
 from crdtmesh.sdk.host.host_session import LEAVE_TIMEOUT_S, Contradicted, HostSession
 from crdtmesh.sdk.host.job_turns import JobHandlers
 from crdtmesh.sdk.host.lifespan import lifespan_of
 from crdtmesh.sdk.host.newer_options import require_support
 from crdtmesh.sdk.host.reports import Reports
 from crdtmesh.sdk.transport.connection import Backoff, open_channel, target_of
+from crdtmesh.wire.tags import COMMAND_ID_VARIABLE
 
 log = logging.getLogger("crdtmesh.sdk.host")
 
@@ -68,6 +70,8 @@ class Host:
         endpoint: `HOST:PORT` or `unix:PATH` of a node.
         drain_timeout_s: how long `stop` lets running jobs and turns continue, in seconds.
         on_jobs: called with the number of running job handlers whenever it changes.
+        exits_if_blocked: under `--host-command`, end the process once the event loop has been blocked for a minute, and
+            the deadlines of all started turns have passed. Jobs and debuggers are exempt.
 
     Attributes:
         registered: set when the node has accepted the actors.
@@ -85,6 +89,7 @@ class Host:
         *,
         drain_timeout_s: Duration = 5.0,
         on_jobs: Callable[[int], None] = lambda _: None,
+        exits_if_blocked: bool = True,
     ) -> None:
         target_of(endpoint)
         self.system = system
@@ -98,6 +103,7 @@ class Host:
         self._entering: asyncio.Timeout | None = None
         self._calls = HostCalls(endpoint)
         self._handlers = JobHandlers(on_jobs)
+        self._watch = PROCESS_WATCH if exits_if_blocked and os.environ.get(COMMAND_ID_VARIABLE) else None
         self._users: dict[str, object] = {}
         self._backoff = Backoff()
         self._warned_at = -_WARN_PERIOD_S
@@ -120,6 +126,8 @@ class Host:
             if not self._stopping.is_set():
                 await self._enter_lifespan(stack)
             stack.push_async_callback(self._calls.close)
+            if self._watch is not None:  # inside the lifespan, which may block for as long as it likes
+                stack.enter_context(self._watch.watching())
             while not self._stopping.is_set():
                 try:
                     await self._serve()
@@ -185,6 +193,7 @@ class Host:
                 self._users,
                 calls=self._calls,
                 handlers=self._handlers,
+                watch=self._watch,
                 on_registered=self._on_registered,
             )
             try:
@@ -321,13 +330,20 @@ def _load(text: str, parent: int | None) -> System:
 
 
 async def _run(system: System, options: argparse.Namespace, output: int | None, reports: Reports | None) -> None:
-    blocking = BlockingWatch(options.blocked_timeout, allows_debugger=options.allows_debugger)
-    host = Host(system, options.endpoint, drain_timeout_s=options.drain_timeout, on_jobs=blocking.jobs_changed)
+    blocked_s = options.blocked_timeout or 0.0
+    blocking = BlockingWatch(blocked_s, allows_debugger=options.allows_debugger)
+    host = Host(
+        system,
+        options.endpoint,
+        drain_timeout_s=options.drain_timeout,
+        on_jobs=blocking.jobs_changed,
+        exits_if_blocked=options.blocked_timeout is None,
+    )
     _stop_on_signals(host)
     watches = []
     if options.parent_pid:
         watches.append(asyncio.create_task(_watch_parent(options.parent_pid, host)))
-    if options.blocked_timeout > 0:
+    if blocked_s > 0:
         watches.append(asyncio.create_task(blocking.run()))
     if reports is not None:
         watches.append(asyncio.create_task(reports.follow(host)))
@@ -441,9 +457,9 @@ def parser() -> argparse.ArgumentParser:
     found.add_argument(
         "--blocked-timeout",
         type=float,
-        default=0.0,
         metavar="SECONDS",
-        help="end with a stack trace when a handler blocks all others for so long; 0: never (%(default)s)",
+        help="end with a stack trace when a handler blocks all others for so long; 0: never "
+        "(never, or under --host-command a minute, and not before the deadlines of the started turns)",
     )
     found.add_argument("--node-fd", type=int, help=argparse.SUPPRESS)  # socket to the node that started this host
     found.add_argument("--reports-fd", type=int, help=argparse.SUPPRESS)  # pipe to the process that may replace it

@@ -26,6 +26,7 @@ from crdtmesh.sdk.host.actor_records import Waiting
 from crdtmesh.sdk.host.actor_table import StreamError
 from crdtmesh.sdk.host.built_in_actions import state_formats
 from crdtmesh.sdk.host.calls import HostCalls
+from crdtmesh.sdk.host.deadline_watch import DeadlineWatch
 from crdtmesh.sdk.host.inbox import Inbox
 from crdtmesh.sdk.host.init_warnings import warn_of_implicit_init
 from crdtmesh.sdk.host.job_turns import JobHandlers
@@ -82,6 +83,7 @@ class HostSession:
         users: the objects of the actor classes, by actor name.
         calls: the connection through which turns call other actors.
         handlers: runs the handlers of jobs.
+        watch: gets the start and end of each turn.
         on_registered: called when the node has accepted the actors.
     """
 
@@ -93,12 +95,13 @@ class HostSession:
         *,
         calls: HostCalls,
         handlers: JobHandlers | None = None,
+        watch: DeadlineWatch | None = None,
         on_registered: Callable[[], None] = lambda: None,
     ) -> None:
         self._channel = channel
         self._system = system
         self._calls = calls
-        self._turns = Turns(system, users, calls, answered=self._wake, handlers=handlers)
+        self._turns = Turns(system, users, calls, answered=self._wake, handlers=handlers, watch=watch)
         self._call: Any = None
         self._has_work = asyncio.Event()
         self._has_room = asyncio.Event()

@@ -40,6 +40,7 @@ from crdtmesh.sdk.host.answers import Answers
 from crdtmesh.sdk.host.built_in_actions import built_in_action
 from crdtmesh.sdk.host.calls import HostCalls, TurnCalls
 from crdtmesh.sdk.host.context import Context
+from crdtmesh.sdk.host.deadline_watch import DeadlineWatch
 from crdtmesh.sdk.host.job_turns import STREAM_CLOSED, JobHandlers
 from crdtmesh.sdk.host.state_changes import StateChange
 from crdtmesh.sdk.host.streams import Streams
@@ -78,6 +79,7 @@ class Turns:
         calls: the connection through which turns call other actors.
         answered: called after answers were added to `answers`.
         handlers: runs the handlers of jobs; kept from one stream to the next.
+        watch: gets the start and end of each turn.
 
     Attributes:
         shutdown: set when the host or its node begins to shut down; handlers can read it.
@@ -94,12 +96,14 @@ class Turns:
         *,
         answered: Callable[[], None],
         handlers: JobHandlers | None = None,
+        watch: DeadlineWatch | None = None,
     ) -> None:
         name_calls_in_records()
         self.shutdown = threading.Event()
         self.jobs: set[int] = set()
         self.may_overlap = True
         self._handlers = handlers or JobHandlers()
+        self._watch = watch
         self._threaded: set[int] = set()
         self.answers = Answers()
         self._now_s = asyncio.get_running_loop().time
@@ -192,6 +196,7 @@ class Turns:
         """
         now_s = self._now_s()
         part_ends_s = now_s + BLOCKED_S
+        begin = self._begin if self._watch is None else self._begin_watched
         for turn, actor, action, type_handle, payload, timeout_ms in self._part:
             self.unstarted_count -= 1
             extra = self._extras.get(turn) if self._extras else None
@@ -222,7 +227,7 @@ class Turns:
                 route.record.queue.append(Turn(route, turn, type_url, payload, deadline, extra))
                 self._running[turn] = None
                 continue
-            waiting = self._begin(route, turn, type_url, payload, extra, timeout_s=timeout_s)
+            waiting = begin(route, turn, type_url, payload, extra, timeout_s=timeout_s)
             if waiting is not None:
                 self._arm(turn, timeout_s)
                 return waiting
@@ -252,6 +257,8 @@ class Turns:
         finally:
             self._running.pop(turn, None)
             self._suspended.pop(turn, None)
+            if self._watch is not None:
+                self._watch.turn_ended((self, turn))
             if waiting.context.steps is not None:
                 self.jobs.discard(turn)
                 self._threaded.discard(turn)
@@ -288,6 +295,7 @@ class Turns:
     async def _run_queue(self, record: ActorRecord, *, has_blocked: bool = False) -> None:
         """Processes an actor's queue until it is empty or a turn suspends. That turn then keeps this task."""
         began_s = self._now_s()
+        begin = self._begin if self._watch is None else self._begin_watched
         while record.queue:
             if has_blocked:
                 has_blocked = False
@@ -306,7 +314,7 @@ class Turns:
             if item.turn in self._cancelled or (left is not None and left <= 0):
                 self._skip(item.turn)
                 continue
-            waiting = self._begin(item.route, item.turn, item.type_url, item.payload, item.extra, timeout_s=left)
+            waiting = begin(item.route, item.turn, item.type_url, item.payload, item.extra, timeout_s=left)
             if waiting is not None:
                 self._answered()
                 self._arm(item.turn, left)
@@ -327,6 +335,25 @@ class Turns:
     def _skip(self, turn: int) -> None:
         self._cancelled.discard(turn)
         self.answers.fail(turn, "the caller stopped waiting before the turn started")
+
+    def _begin_watched(
+        self,
+        route: Route,
+        turn: int,
+        type_url: str,
+        payload: bytes,
+        extra: pb.TurnExtra | None,
+        *,
+        timeout_s: float | None,
+    ) -> Waiting | None:
+        """Like `_begin`, but reports the turn to the watch. If it suspends, `finish` reports its end."""
+        assert self._watch is not None
+        is_job = extra is not None and JOB_METADATA in extra.metadata
+        self._watch.turn_starts((self, turn), None if is_job else timeout_s)
+        waiting = self._begin(route, turn, type_url, payload, extra, timeout_s=timeout_s)
+        if waiting is None:
+            self._watch.turn_ended((self, turn))
+        return waiting
 
     def _begin(
         self,

@@ -95,6 +95,12 @@ export class Answers {
     if (failure) failure.isOutcomeUnknown = true
   }
 
+  /** Adds the code of a `StatusError` to the failure that was queued last. */
+  markStatus(code: string): void {
+    const failure = this.#batches.at(-1)?.failures.at(-1)
+    if (failure) failure.grpcStatus = code
+  }
+
   /** Adds a stack trace to the failure that was queued last. */
   trace(stack: string): void {
     const failure = this.#batches.at(-1)?.failures.at(-1)
@@ -110,13 +116,13 @@ export class Answers {
   }
 
   /** Tells the node that no new jobs are wanted. */
-  finish(): void {
-    this.#last(0).finishing = true
+  finish(drainLeftMs: number): void {
+    Object.assign(this.#last(0), { finishing: true, drainLeftMs })
   }
 
   /** Tells the node that no further turn is wanted. It follows the queued answers: the node restarts unanswered jobs. */
-  leave(): void {
-    this.#last(0).leaving = true
+  leave(drainLeftMs: number): void {
+    Object.assign(this.#last(0), { leaving: true, drainLeftMs })
   }
 
   /** Half-closes the stream after the last answer. Call it when no more turns will arrive. */

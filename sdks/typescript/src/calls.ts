@@ -165,7 +165,7 @@ export class Calls {
       const typeUrl = this.#types.get(batch.typeUrl[index] ?? 0) ?? ''
       this.#end(id)?.resolve([typeUrl, batch.payload[index] ?? new Uint8Array()])
     }
-    for (const { id, code, outcome, message, refusal } of batch.failures) {
+    for (const { id, code, outcome, message, refusal, grpcStatus } of batch.failures) {
       const isRefused = code === ErrorCode.DRAINING && outcome === Outcome.NOT_APPLIED
       if (isRefused && (this.#refusedAt === undefined || id < this.#refusedAt)) this.#refusedAt = id
       const isForStore = code === ErrorCode.STORAGE_FAILED && outcome === Outcome.NOT_APPLIED
@@ -174,7 +174,7 @@ export class Calls {
       // Without a dismissal, storage_failed may mean that the handler ran and its write was refused.
       const isResent = (isRefused && this.#isLeaving) || (isForStore && this.dismissal !== undefined)
       if (call && isResent) this.#requeue(call)
-      else this.#end(id)?.reject(failureOf(code, outcome, message, refusal))
+      else this.#end(id)?.reject(failureOf(code, outcome, message, refusal, grpcStatus))
     }
     return this.#isLeaving && !this.#sent.size
   }

@@ -42,6 +42,7 @@ export interface Task extends Input {
   deadline?: number | undefined
   /** Set when the turn starts, or is given back to the node. */
   isClaimed?: boolean
+  onStart?(): void
   onEnd(): void
 }
 
@@ -152,6 +153,7 @@ export class Cell {
       const isExpired = task.deadline !== undefined && task.deadline <= performance.now()
       if (task.isCancelled || isExpired) throw new NotStarted('the caller stopped waiting before the turn started')
       if (this.#fault) throw this.#fault
+      task.onStart?.()
       if (this.#state instanceof Opaque) this.#begin(this.#state)
       else if (this.#state instanceof Replicated && this.#state.done.length) this.#undoStray(this.#state)
       const { step, context } = task
@@ -220,6 +222,7 @@ export class Cell {
     } else {
       const isFinal = isExcluded(this.hosted?.options.retries?.[task.action], reason)
       this.answers.fail(task.turn, describe(reason), false, '', isFinal)
+      if (reason instanceof StatusError) this.answers.markStatus(reason.code)
     }
     if (reason instanceof Unreadable) this.answers.markUnreadable(reason instanceof UnreadableArgument)
     if (hasUnknownOutcome(reason)) this.answers.markOutcomeUnknown()

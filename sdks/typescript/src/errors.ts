@@ -1,5 +1,6 @@
 /** The errors of the SDK. */
 import { Code, ConnectError } from '@connectrpc/connect'
+import type { StatusCode } from './status-error.js'
 import { ErrorCode, Outcome as WireOutcome } from './wire/crdtmesh/v1/values_pb.js'
 
 /**
@@ -11,6 +12,11 @@ export type Outcome = 'not_applied' | 'unknown'
 /** Says why a call failed, and whether it may have taken effect. */
 export class MeshError extends Error {
   override readonly name = 'MeshError'
+  /**
+   * The code of the `StatusError` with which the called action failed. The error of a job never has one. It is not
+   * named `status`, which web frameworks take for an HTTP status.
+   */
+  declare grpcStatus?: StatusCode
   /**
    * @param code The node's error code, such as `handler_error`, or one of the client's: `not_connected`,
    *   `connection_lost`, `cancelled`, `invalid_request`, `unreadable_answer`, `old_node`.
@@ -122,9 +128,17 @@ export function needsNewerNode(option: string): MeshError {
   return notApplied('invalid_request', `the option '${option}' needs version 0.3.0 on all nodes`)
 }
 
-export function failureOf(code: ErrorCode, outcome: WireOutcome, message: string, refusal: string): MeshError {
+export function failureOf(
+  code: ErrorCode,
+  outcome: WireOutcome,
+  message: string,
+  refusal: string,
+  grpcStatus = '',
+): MeshError {
   const name = (ErrorCode[code] ?? 'unspecified').replace('ERROR_CODE_', '').toLowerCase()
-  return errorOf(name, outcome === WireOutcome.NOT_APPLIED ? 'not_applied' : 'unknown', message, refusal)
+  const error = errorOf(name, outcome === WireOutcome.NOT_APPLIED ? 'not_applied' : 'unknown', message, refusal)
+  if (grpcStatus) error.grpcStatus = grpcStatus as StatusCode
+  return error
 }
 
 /** Converts the error of a gRPC call. Without the node's error code in the trailers, it came from gRPC itself. */

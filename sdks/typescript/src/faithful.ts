@@ -4,7 +4,8 @@
  * Throws a TypeError if JSON would lose a part of a value. The value must not contain itself.
  *
  * An argument or result may have class instances and objects with `toJSON`, such as dates, because its receiver expects
- * JSON. A state may not: the same handlers would find plain data in their place after a restart.
+ * JSON. A state may not: the same handlers would find plain data in their place after a restart. For that reason,
+ * each `Float` within a state is replaced by its number.
  */
 export function checkFaithful(value: unknown, role: 'state' | 'payload'): void {
   const loss = firstLoss(value, role === 'state')
@@ -19,7 +20,9 @@ function firstLoss(value: unknown, isState: boolean): { path: string; kind: stri
   if (kind) return { path: '', kind }
   if (typeof value !== 'object' || value === null || hasToJSON(value)) return undefined
   for (const key of Array.isArray(value) ? value.keys() : Object.keys(value)) {
-    const loss = firstLoss((value as Record<string, unknown>)[key], isState)
+    const part = (value as Record<string, unknown>)[key]
+    if (isState && part instanceof Number) Reflect.set(value, key, Number(part))
+    const loss = firstLoss(part, isState)
     if (loss) return { ...loss, path: `.${key}${loss.path}` }
   }
   return undefined
@@ -27,6 +30,7 @@ function firstLoss(value: unknown, isState: boolean): { path: string; kind: stri
 
 /** Returns what a value is if JSON would change it, apart from its contents, and otherwise "". */
 function lossyKind(value: unknown, isState: boolean): string {
+  if (isState && value instanceof Number) return lossyKind(Number(value), isState) // a Float, or its structured clone
   if (typeof value === 'number') return Number.isFinite(value) ? '' : `${value}`
   if (typeof value === 'function' || typeof value === 'symbol') return isState ? typeof value : ''
   if (typeof value !== 'object' || value === null || Array.isArray(value)) return ''

@@ -17,6 +17,7 @@ import { openStream } from './stream.js'
 import type { Transport } from './transport.js'
 import { Turns } from './turns.js'
 import { VERSION } from './version.js'
+import { watchUntil } from './watchdog.js'
 import { ActorHost, HostBatchSchema } from './wire/crdtmesh/v1/actors_pb.js'
 import { ChannelSchema, Kind } from './wire/spawn/actors/actor_pb.js'
 import { Status } from './wire/spawn/actors/protocol_pb.js'
@@ -158,6 +159,7 @@ export class Host {
           return
         }
         if (registered) {
+          if (!this.#wasAccepted) void watchUntil(this.ended)
           isTaken = this.#wasAccepted = true
           this.#accept()
         }

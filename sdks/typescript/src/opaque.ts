@@ -157,6 +157,7 @@ export abstract class Opaque<T> {
   left(): ActorState | undefined {
     this.#unknown?.endTurn()
     if (this.#isDryRun) return void this.rollBack()
+    if (this.value instanceof Number) this.value = Number(this.value) as T
     let isSame = JSON.stringify(this.value) === this.#text
     try {
       if (!(this.value instanceof Uint8Array)) checkFaithful(this.value, 'state')

@@ -25,7 +25,7 @@ export type StatusCode = (typeof CODES)[number]
 /**
  * An error with a gRPC status, for the callers of a contract (your `.proto` service):
  * `throw new StatusError('not_found', name)`. Like any error, it rolls the turn back. A caller that does not use the
- * contract gets a `handler_error`.
+ * contract gets a `handler_error` with the code as its `grpcStatus`.
  */
 export class StatusError extends Error {
   override readonly name = 'StatusError'

@@ -15,6 +15,7 @@ import { Progress } from './progress.js'
 import type { Stream } from './stream.js'
 import { StreamingCalls } from './streaming-calls.js'
 import { Turn } from './turn.js'
+import { watchdog } from './watchdog.js'
 import type { HostBatchSchema, TurnBatch } from './wire/crdtmesh/v1/actors_pb.js'
 
 /** The time in which a host gives unfinished jobs back to its node, and answers its last calls. */
@@ -37,6 +38,7 @@ export class Turns {
   #mayOverlap = false
   /** Whether the drain timeout is over. */
   #isOverdue = false
+  #drainEndsAt = 0
   #drainTimer: NodeJS.Timeout | undefined
   #returnTimer: NodeJS.Timeout | undefined
   // The names that the node has bound, by handle.
@@ -64,7 +66,8 @@ export class Turns {
   /** Asks for no new jobs, and for no further turns once the running jobs have ended or their time is over. */
   leave(drainTimeoutMs: number): void {
     if (this.#stage === 'leaving') return
-    if (this.#stage === 'serving' && this.#jobs.size) this.answers.finish()
+    this.#drainEndsAt = performance.now() + drainTimeoutMs
+    if (this.#stage === 'serving' && this.#jobs.size) this.answers.finish(this.#drainLeftMs())
     this.#stage = 'finishing'
     clearTimeout(this.#drainTimer)
     this.#drainTimer = setTimeout(() => this.#endDrain(), Math.min(drainTimeoutMs, 2 ** 31 - 1))
@@ -78,7 +81,11 @@ export class Turns {
 
   #leaveNow(): void {
     this.#stage = 'leaving'
-    this.answers.leave()
+    this.answers.leave(this.#drainLeftMs())
+  }
+
+  #drainLeftMs(): number {
+    return Math.floor(Math.min(Math.max(0, this.#drainEndsAt - performance.now()), 2 ** 31 - 1))
   }
 
   #endDrain(): void {
@@ -156,6 +163,7 @@ export class Turns {
     const context = new Turn(cell.actor, extra, progress?.report, this.#shutdown.signal, this.#isNodeOlder, calls)
     const limit = isJob ? cell.hosted?.options.limits?.[action] : undefined
     const slot = limit ? `${actorKey(cell.actor)}/${action}` : ''
+    let endAllowance: (() => void) | undefined
     const task: Task = {
       turn,
       action,
@@ -167,7 +175,12 @@ export class Turns {
       afterTurn: extra?.afterTurn,
       isCancelled: this.#inbox.isCancelled(turn),
       deadline,
+      onStart: () => {
+        // Queued work has no waiting caller, so its timeout begins now.
+        endAllowance = watchdog?.allow(isJob || !timeoutMs ? Infinity : (deadline ?? performance.now() + timeoutMs))
+      },
       onEnd: () => {
+        endAllowance?.()
         this.#open.delete(turn)
         if (isJob) this.#jobEnded(turn)
         if (limit) this.#slots.release(slot)

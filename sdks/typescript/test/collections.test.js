@@ -129,3 +129,17 @@ test('a count of a map is exact up to 64 bits', () => {
   assert.throws(() => state.get('north'), /exact/)
   assert.equal(state.exact('north'), 2n ** 63n - 1n)
 })
+
+test('a lookup in a map reads no other value, so a map can replace a large register', () => {
+  let reads = 0
+  const jam = Object.defineProperty({}, 'cents', { enumerable: true, get: () => ++reads })
+  const products = new LWWMap()
+  products.load({ tea: { cents: 250 }, jam })
+  reads = 0
+  assert.equal(products.get('tea').cents, 250)
+  assert.equal(products.lostEdit(), undefined)
+  products.commit()
+  assert.equal(reads, 0)
+  products.get('jam')
+  assert.ok(reads > 0)
+})
