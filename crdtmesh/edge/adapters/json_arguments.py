@@ -15,9 +15,12 @@ from google.protobuf.message import DecodeError, Message
 from google.protobuf.message_factory import GetMessageClass
 
 from crdtmesh.common.call_metadata import STREAM_METADATA
+from crdtmesh.edge.adapters.wire_values import has_more_values
 from crdtmesh.runtime.messages import ReplyColumns, TurnColumns
+from crdtmesh.runtime.origins import QUEUED, origin_of
 from crdtmesh.wire import payloads
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
+from crdtmesh.wire.new_fields import has_unknown_fields, ignored_field_warning
 
 ContractTypes: TypeAlias = Callable[[], DescriptorPool]
 """Returns the types of the node's contract. They change when its files are reloaded."""
@@ -31,6 +34,7 @@ JSON_SIZE_BYTES_MAX: Final = 12 * 1024 * 1024
 AT_ONCE_BYTES_MAX: Final = 4 * 1024
 """The most bytes that are converted on the event loop. More would stall it for milliseconds."""
 
+_TOO_MANY_VALUES: Final = "it has more than a million values"
 _REASON_CHARS_MAX: Final = 512  # protobuf's errors quote the value
 _CONVERSION_ERRORS: Final = (DecodeError, Error, KeyError, RecursionError, TypeError, ValueError)
 _BYTES_VALUE: Final = "google.protobuf.BytesValue"
@@ -46,8 +50,12 @@ def takes_long(columns: TurnColumns | ReplyColumns) -> bool:
     return sum(len(payload) for type_url, payload in pairs if is_message(type_url)) > AT_ONCE_BYTES_MAX
 
 
-def convert_arguments(columns: TurnColumns, types: DescriptorPool) -> None:
-    """Replaces each message by its JSON. If one cannot be converted, the host fails only its turn."""
+def convert_arguments(columns: TurnColumns, types: DescriptorPool) -> set[str]:
+    """Replaces each message by its JSON. If one cannot be converted, the host fails only its turn.
+
+    Returns the warnings for the host's log.
+    """
+    warnings: set[str] = set()
     extras = dict(columns.extras)
     for index, type_url in enumerate(columns.type_urls):
         if not is_message(type_url):
@@ -55,7 +63,9 @@ def convert_arguments(columns: TurnColumns, types: DescriptorPool) -> None:
         extra = extras.get(columns.turns[index])
         if extra is not None and extra.metadata.get(STREAM_METADATA, "").startswith(_STEPS_WITHOUT_REQUEST):
             continue  # the request is repeated for each response, and was read when the stream opened
-        columns.type_urls[index], columns.payloads[index] = as_json(types, type_url, columns.payloads[index])
+        warn = warnings.add if extra is not None and origin_of(extra) in QUEUED else None
+        columns.type_urls[index], columns.payloads[index] = as_json(types, type_url, columns.payloads[index], warn)
+    return warnings
 
 
 def is_message(type_url: str) -> bool:
@@ -63,23 +73,40 @@ def is_message(type_url: str) -> bool:
     return not (payloads.is_json(type_url) or payloads.is_nothing(type_url) or type_url.endswith(_BYTES_VALUE))
 
 
-def as_json(types: DescriptorPool, type_url: str, payload: bytes) -> tuple[str, bytes]:
-    """Returns a message as JSON, or a `ConversionFailure`. A type that the contract lacks is returned unchanged."""
+def as_json(
+    types: DescriptorPool, type_url: str, payload: bytes, warn: Callable[[str], None] | None = None
+) -> tuple[str, bytes]:
+    """Returns a message as JSON, or a `ConversionFailure`. A type that the contract lacks is returned unchanged.
+
+    Args:
+        warn: for durable work, gets the warning if the contract lacks one of the message's fields.
+    """
     name = type_url.rpartition("/")[2]
     try:
         message_class = GetMessageClass(types.FindMessageTypeByName(name))
     except (KeyError, TypeError):
         return type_url, payload
     try:
-        return _encode(message_class.FromString(payload), types)
+        message = _parse(message_class, payload)
+        if warn is not None and has_unknown_fields(message):
+            warn(ignored_field_warning(message))
+        return _encode(message, types)
     except _CONVERSION_ERRORS as error:
         reason = f"a {name} cannot be converted to JSON: {error}"
         return payloads.encode(actors_pb2.ConversionFailure(reason=reason[:_REASON_CHARS_MAX]))
 
 
-def _encode(message: Message, types: DescriptorPool) -> tuple[str, bytes]:
+def _parse(message_class: Any, payload: bytes) -> Message:
+    """Parses a message. A large one is counted first, because two bytes can become a message of hundreds."""
+    if len(payload) > AT_ONCE_BYTES_MAX and has_more_values(message_class.DESCRIPTOR, payload, VALUES_MAX):
+        raise ValueError(_TOO_MANY_VALUES)
+    message: Message = message_class.FromString(payload)
     if _has_too_many_values(message):
-        raise ValueError("it has more than a million values")
+        raise ValueError(_TOO_MANY_VALUES)
+    return message
+
+
+def _encode(message: Message, types: DescriptorPool) -> tuple[str, bytes]:
     try:
         json_url, text = _json_payload(message, types)
     except _CONVERSION_ERRORS:

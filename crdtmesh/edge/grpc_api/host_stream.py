@@ -79,6 +79,7 @@ class HostStream:
         self._contract_types = types
         # The types by which arguments are converted to JSON; None unless the host has asked for that.
         self._json_types: json_arguments.ContractTypes | None = None
+        self._conversion_warnings: set[str] = set()  # at most one for each type of the contract
         self._read_definitions = read_definitions
         self._engine = engine
         self._schemas = ActionSchemas() if schemas is None else schemas
@@ -321,6 +322,12 @@ class HostStream:
         if is_leaving:
             await self._let_go(host)
 
+    def _convert(self, columns: TurnColumns, types: json_arguments.ContractTypes) -> Iterator[actors_pb2.TurnBatch]:
+        """Converts the arguments to JSON, and yields a batch with the new warnings about them, if there are any."""
+        if warnings := json_arguments.convert_arguments(columns, types()) - self._conversion_warnings:
+            self._conversion_warnings |= warnings
+            yield actors_pb2.TurnBatch(notices=sorted(warnings))
+
     def _batches(self, items: list[TurnColumns]) -> Iterator[actors_pb2.TurnBatch]:
         is_last = self._last is not None and any(item is self._last for item in items)
         if self._is_shutdown_unsent:
@@ -331,7 +338,7 @@ class HostStream:
             yield actors_pb2.TurnBatch(notices=notices)
         for columns in _merged(items):
             if self._json_types is not None:
-                json_arguments.convert_arguments(columns, self._json_types())
+                yield from self._convert(columns, self._json_types)
             released = self._binder.actors.of_all(columns.released)
             for update in columns.states:
                 # filled in place, because copying a large value takes as long and cannot be split

@@ -30,6 +30,7 @@ from crdtmesh.sdk.actors.type_hints import bare, members_of
 from crdtmesh.sdk.errors import DefinitionError
 from crdtmesh.wire import payloads
 from crdtmesh.wire.model_notes import apply_notes
+from crdtmesh.wire.new_fields import has_unknown_fields, ignored_field_warning
 
 MISSING: Final = inspect.Parameter.empty
 """Marks a call without a payload, or a parameter without a default."""
@@ -145,6 +146,8 @@ class Signature:
             return self.bind()
         value = payloads.decode(type_url, payload)
         if type(value) not in (dict, list):
+            if is_queued and hasattr(value, "DiscardUnknownFields") and has_unknown_fields(value):
+                warn_once(ignored_field_warning(value))
             return self.bind(value)
         signature = self._for_queued_work() if is_queued else self
         try:

@@ -24,11 +24,11 @@ from crdtmesh.sdk.actors.unknown_fields import (
     UnknownFields,
     UnknownJsonFields,
     UnknownMessageFields,
-    has_unknown_fields,
 )
 from crdtmesh.sdk.errors import DefinitionError
 from crdtmesh.wire import payloads
 from crdtmesh.wire.model_notes import apply_notes
+from crdtmesh.wire.new_fields import has_unknown_fields
 
 _UNSET: Final = object()
 

@@ -11,6 +11,7 @@ from typing import Any
 from crdtmesh.sdk.actors.record_matching import Unplaceable, is_edited_copy, origins, warn_of_guess
 from crdtmesh.sdk.actors.records import WHOLE, Record, is_read_by_validator, path_text, records_in
 from crdtmesh.wire import payloads
+from crdtmesh.wire.new_fields import has_unknown_fields
 
 
 class UnknownFields:
@@ -67,13 +68,6 @@ class UnknownMessageFields(UnknownFields):
         after = type(value).FromString(data)
         _carry_over(self._before, after)
         return bytes(after.SerializeToString(deterministic=True))
-
-
-def has_unknown_fields(message: Any) -> bool:
-    """Whether a protobuf message has unknown fields at any depth."""
-    known = copy.deepcopy(message)
-    known.DiscardUnknownFields()
-    return bool(known.ByteSize() != message.ByteSize())
 
 
 def _own_unknown(message: Any) -> bytes:
