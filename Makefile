@@ -55,9 +55,11 @@ test: setup  ## linters, quick unit and property tests, a few simulator seeds an
 test-all: setup  ## make test, then the slow tests, browsers, Serf, databases, Kubernetes and the SDKs
 	PYTHON=$(BIN)/python scripts/test_all.sh
 
-test-previous: setup  ## the previous release's tests on today's code, and generated applications on both
+test-previous: setup  ## the previous release's tests on today's code, and SDK hosts and generated applications of both
 	$(BIN)/python -m tests.previous $(if $(PART),--part $(PART))
 	$(if $(PART),,$(BIN)/python -m tests.previous --ordinary)
+	$(if $(PART),,$(BIN)/python -m tests.previous.sdk_comparison)
+	$(if $(PART),,$(BIN)/python -m pytest -q tests/previous/known_sdk_difference.py)
 	$(if $(PART),,$(BIN)/python -m tests.applications.comparison)
 
 lint: setup  ## ruff, mypy for Linux, macOS and Windows, and the import contracts

@@ -1,4 +1,4 @@
-"""Runs the previous release's own tests of the SDK, the commands, the examples and the manual on today's code.
+"""Runs the previous release's own tests of the SDKs, the commands, the examples and the manual on today's code.
 
 The compatibility of names says nothing about behaviour: a stricter check breaks programs although every name remains.
 The tests, examples and pages are taken from git. A failure must be fixed, or be listed in `differences.toml`.
@@ -18,15 +18,21 @@ from pathlib import Path
 from typing import NamedTuple
 from xml.etree import ElementTree as ET
 
+from crdtmesh.cli.actors.sdk_sources import source_files
+
 RELEASE = "6332d61c"
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
 PACKAGES = ("crdtmesh", "gossip")
+LANGUAGES = ("go", "typescript")
 
 PARTS = {
     "sdk": ("tests/unit/crdtmesh/sdk", "tests/unit/crdtmesh/testing", "tests/unit/examples", "examples/shop"),
     "nodes": ("tests/unit/crdtmesh/cli", "tests/e2e"),
+    "languages": ("tests/sdks",),
 }
+# These compare generated code with the release's own protocol files.
+NOT_OF_BEHAVIOUR = tuple(f"tests/sdks/test_{each}.py::test_the_generated_code_is_fresh" for each in LANGUAGES)
 ORDINARY_PROGRAMS = "tests/previous"
 PLANTED_PATHS = ("tests/unit/crdtmesh/testing/test_actors.py",)
 
@@ -56,10 +62,22 @@ def unpack(folder: Path) -> None:
     extract(folder, without=PACKAGES)
     for package in PACKAGES:
         (folder / package).symlink_to(ROOT / package)
+    _replace_sdks(folder)
     # A test installs from the checkout's git URL, and must get today's product too. The clone borrows its objects.
     subprocess.run(["git", "clone", "--quiet", "--bare", "--shared", str(ROOT), str(folder / ".git")], check=True)
     for name in ("corrected_tests.py", "differences.toml", "moved_names.py", "planted_check.py"):
         shutil.copy(HERE / name, folder)
+
+
+def _replace_sdks(folder: Path) -> None:
+    """Replaces the sources of the Go and TypeScript SDKs with today's. Their tests stay those of the release."""
+    for language in LANGUAGES:
+        for path in source_files(folder, language):
+            path.unlink()
+        for path in [*source_files(ROOT, language), *ROOT.glob(f"sdks/{language}/package-lock.json")]:
+            copy = folder / path.relative_to(ROOT)
+            copy.parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(path, copy)
 
 
 def outcomes(folder: Path, arguments: list[str]) -> dict[Test, str]:
@@ -69,7 +87,7 @@ def outcomes(folder: Path, arguments: list[str]) -> dict[Test, str]:
     """
     report, log = folder / "report.xml", folder / "pytest.log"
     options = ["-q", "--tb=short", "--continue-on-collection-errors", "-o", "junit_family=xunit1", "-p", "moved_names"]
-    options += ["-p", "corrected_tests"]
+    options += ["-p", "corrected_tests", *(f"--deselect={test}" for test in NOT_OF_BEHAVIOUR)]
     # These tests turn warnings into errors. A program that gets these warnings keeps running, so they must too.
     options += ["-W", "default::crdtmesh.sdk.StateWarning", "-W", "default::crdtmesh.testing.SimulationWarning"]
     command = [sys.executable, "-m", "pytest", *options, f"--junitxml={report}", f"--basetemp={folder / 't'}"]
@@ -127,7 +145,7 @@ def _with_helpers(test: Path) -> list[Path]:
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.previous", description=__doc__)
-    parser.add_argument("--part", choices=PARTS, help="only the tests without real nodes (sdk), or only the others")
+    parser.add_argument("--part", choices=PARTS, help="only Python without or with real nodes, or Go and TypeScript")
     parser.add_argument("--planted", action="store_true", help="plant a stricter check; succeed if it is caught")
     parser.add_argument("--ordinary", action="store_true", help="instead run today's ordinary programs on the release")
     parser.add_argument("--workers", default="3", help="the number of pytest processes (default: 3)")

@@ -29,9 +29,9 @@ def build_go_host(source: Path, module: Path, *, api: str = "API_OPEN", sdk: Pat
 
 
 @contextlib.asynccontextmanager
-async def serving(*command: str):
+async def serving(*command: str, stderr: int | None = None):
     """Starts a host, yields its output once it has registered, and then kills it."""
-    process = await asyncio.create_subprocess_exec(*command, stdout=asyncio.subprocess.PIPE)
+    process = await asyncio.create_subprocess_exec(*command, stdout=asyncio.subprocess.PIPE, stderr=stderr)
     try:
         assert b"serving\n" == await process.stdout.readline()
         yield process.stdout
