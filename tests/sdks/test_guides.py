@@ -15,17 +15,21 @@ from tests.sdks.toolchains import ROOT, require, run
 
 
 @pytest.fixture(params=["go", "typescript"])
-async def node(request, tmp_path, monkeypatch):
-    """Follows a guide until its node runs."""
+def page(request):
     require("go" if request.param == "go" else "npm")
+    return (ROOT / f"docs/guides/{request.param}.md").read_text()
+
+
+@pytest.fixture
+async def node(page, tmp_path, monkeypatch):
+    """Follows a guide until its node runs."""
     monkeypatch.setenv("CGO_ENABLED", "0")  # as in `run`, whose build cache the host then shares
     monkeypatch.setenv("npm_config_prefer_offline", "true")
     monkeypatch.setenv("npm_config_audit", "false")
-    page = (ROOT / f"docs/guides/{request.param}.md").read_text()
     run(*re.search(r"(?m)^crdtmesh new .*", page)[0].split(), folder=tmp_path)
     project = tmp_path / "inn"
-    shipped = {path: path.read_text() for path in project.glob("pb/*")}
-    edit(project, page)
+    shipped = {path: path.read_text() for path in project.glob("**/pb/*")}
+    edit(project, page.partition("## Change it")[0])
     build, flags = re.search(r"(.*)\ncrdtmesh up (.*)", page).groups()
     assert re.search(r"ok\s+example.com/inn|pass 2", run("sh", "-c", build, folder=project))
     assert shipped == {path: path.read_text() for path in shipped}, "the template differs from the generated code"
@@ -40,12 +44,47 @@ async def node(request, tmp_path, monkeypatch):
 
 
 def edit(project, page):
-    for name, text in re.findall(r"(?s)Save this as `(\S+)`:\n\n```\w+\n(.*?)```", page):
+    for name, text in re.findall(r"(?s)(?:Save this as|Create) `(\S+)`:\n\n```\w+\n(.*?)```", page):
         (project / name).write_text(text)
     name, added, old, new = re.search(r"In `(\S+)`, (?:add `(.*?)`, and )?replace `(.*?)` with `(.*?)`", page).groups(
         ""
     )
     (project / name).write_text(f"{added}\n{(project / name).read_text().replace(old, new)}")
+    for name, before, text in re.findall(r"(?s)add this to `(\S+)` before `(.*?)`:\n\n```\w+\n(.*?)```", page):
+        (project / name).write_text((project / name).read_text().replace(before, text + before))
+
+
+async def release_again(node, project, page):
+    """Follows the rest of a guide: a new field, a call of another service, a unit test, a new SDK and a reload."""
+    change, upgrade = page.partition("## Change it")[2].split("## Upgrade the SDK")
+    edit(project, change)
+    for script in (re.search(r"Run `(.*?)`", change)[1], upgrade.split("```")[1]):
+        assert re.search(r"ok\s+example.com/inn|pass 3", run("sh", "-ec", script, folder=project))
+    processes = await running_host(node)
+    psutil.Process(int(re.findall(r"host\.started.*?pid\D+(\d+)", node.log_path.read_text())[-1])).terminate()
+    assert await eventually(lambda: have_ended(processes))
+    await running_host(node)
+
+    async def has_new_contract():
+        return 400 == await call(node, "GET", "/v1/rooms/8?cents=many")
+
+    assert await eventually(has_new_contract)
+    booking = {"room": "8", "guestName": "cy", "cents": "950"}
+    assert [booking] == await call(node, "POST", "/v1/rooms/8", **booking)
+    assert [{"names": ["ada", "cy"]}] == await call(node, "GET", "/v1/guests")
+    assert 500 == await call(node, "POST", "/v1/rooms/8", guestName="")  # the nested call's status is not caught
+
+
+def check_typescript_mistakes(project):
+    for name, right, wrong in (
+        ("actors", "{ text:", "{ txet:"),
+        ("rooms", "return booking", "throw booking.cents * 2"),
+    ):
+        path = project / f"src/{name}.ts"
+        path.write_text(path.read_text().replace(right, wrong))
+    errors = run("sh", "-c", "! npx tsc --noEmit", folder=project)
+    assert "'txet' does not exist" in errors
+    assert "arithmetic operation" in errors
 
 
 async def call(node, method, path, **body):
@@ -65,7 +104,7 @@ async def running_host(node):
     return sorted(psutil.Process(node.pid).children(recursive=True), key=lambda process: len(process.parents()))
 
 
-async def test_service_answers_is_restarted_and_ends_with_its_node(node):
+async def test_service_answers_is_restarted_is_changed_and_ends_with_its_node(node, page, tmp_path):
     processes = await running_host(node)
     assert 400 == await call(node, "POST", "/v1/guests", name="")
     for name in ("ada", "bob"):
@@ -84,6 +123,11 @@ async def test_service_answers_is_restarted_and_ends_with_its_node(node):
     await node.start()
     processes = await running_host(node)
     assert [{"guestName": "ada"}, {"guestName": "bob"}] == await call(node, "GET", "/v1/rooms/7")
+
+    await release_again(node, tmp_path / "inn", page)
+    processes = await running_host(node)
+    if "```ts" in page:
+        check_typescript_mistakes(tmp_path / "inn")
 
     assert 0 == await node.stop()
     assert await have_ended(processes)

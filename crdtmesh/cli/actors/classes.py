@@ -1,4 +1,4 @@
-"""`crdtmesh classes`: the Python classes or Go structs of a contract's messages."""
+"""`crdtmesh classes`: the Python classes, Go structs or TypeScript types of a contract's messages."""
 
 from __future__ import annotations
 
@@ -26,7 +26,16 @@ from crdtmesh.errors import ConfigError
     type=click.Path(file_okay=False, path_type=Path),
     help="Write Go messages to this directory of a Go module. Python classes then need --python_out.",
 )
-def command(protos: Path, folder: Path | None, go_folder: Path | None, with_clients: bool) -> None:
+@click.option(
+    "--ts_out",
+    "--ts-out",
+    "ts_folder",
+    type=click.Path(file_okay=False, path_type=Path),
+    help="Write TypeScript types to this directory of a project with ts-proto. Python classes then need --python_out.",
+)
+def command(
+    protos: Path, folder: Path | None, go_folder: Path | None, ts_folder: Path | None, with_clients: bool
+) -> None:
     """Generate the Python classes of your .proto files.
 
     crdtmesh classes ./protos --python_out=.
@@ -35,14 +44,16 @@ def command(protos: Path, folder: Path | None, go_folder: Path | None, with_clie
     of protoc, it can be imported beside the SDK even if it uses Spawn's options, and from inside a package. No running
     node is needed.
     """
-    from crdtmesh.edge.contracts import go_messages
+    from crdtmesh.edge.contracts import go_messages, typescript_types
     from crdtmesh.edge.contracts.proto_files import read_protos
     from crdtmesh.edge.contracts.python_classes import generated
 
     files = read_protos(protos)
     if go_folder is not None:
         _write(go_folder, go_messages.generated(files, go_folder))
-    if folder is not None or go_folder is None:
+    if ts_folder is not None:
+        _write(ts_folder, typescript_types.generated(files, ts_folder))
+    if folder is not None or (go_folder is None and ts_folder is None):
         folder = folder or Path()
         _write(folder, generated(files, with_clients=with_clients, is_package=(folder / "__init__.py").exists()))
 

@@ -67,11 +67,13 @@ _LANGUAGES: Final = {
         contract_templates={
             "src/actors.test.ts": "typescript/contract/actors.test.ts.in",
             "src/actors.ts": "typescript/contract/actors.ts.in",
+            "package.json": "typescript/contract/package.json.in",
+            "src/pb/guests.ts": "typescript/contract/guests.ts.in",  # what `npm run generate` writes
         },
         actors="src/actors.ts",
         command="npm start",
         deployed_command="node --enable-source-maps /opt/{name}/dist/main.js",
-        after_change="adapt the interfaces in `src/actors.ts`",
+        after_change="run `npm run generate`",
         preparation="npm install && ",
         unit_part="# Node.js uses memory protection keys.\nSystemCallFilter=@pkey\n",
     ),

@@ -6,15 +6,14 @@ package for each of them. The generator is the `protoc-gen-go` of the user's mod
 
 from __future__ import annotations
 
-import subprocess
 from pathlib import Path
 from typing import Final
 
-from google.protobuf.compiler.plugin_pb2 import CodeGeneratorRequest, CodeGeneratorResponse
+from google.protobuf.compiler.plugin_pb2 import CodeGeneratorRequest
 from google.protobuf.descriptor_pb2 import FileDescriptorProto, FileDescriptorSet
 
+from crdtmesh.edge.contracts.plugins import run_plugin
 from crdtmesh.edge.contracts.python_classes import is_spawns, own_files
-from crdtmesh.errors import ConfigError
 
 _GENERATOR: Final = ("go", "run", "google.golang.org/protobuf/cmd/protoc-gen-go")
 _GOOGLE_OPTIONS: Final = frozenset(
@@ -36,18 +35,7 @@ def generated(files: FileDescriptorSet, folder: Path) -> dict[Path, str]:
     packages = [f"M{file.name}={package}" for file in files.file if (package := _package_of(file, folder))]
     options = ",".join(["paths=source_relative", *packages])
     request = CodeGeneratorRequest(file_to_generate=own_files(files), parameter=options, proto_file=files.file)
-    within_module = next(each for each in (folder, *folder.parents) if each.is_dir())
-    try:
-        done = subprocess.run(  # noqa: S603 - a constant command
-            _GENERATOR, input=request.SerializeToString(), cwd=within_module, capture_output=True, check=False
-        )
-    except OSError as error:
-        raise ConfigError(f"--go_out needs the program go: {error.strerror}") from None
-    response = CodeGeneratorResponse.FromString(done.stdout)
-    if done.returncode != 0 or response.error:
-        reason = response.error or done.stderr.decode(errors="replace").strip()
-        raise ConfigError(f"--go_out: protoc-gen-go failed in {within_module}: {reason}")
-    return {Path(file.name): file.content for file in response.file}
+    return run_plugin(_GENERATOR, request, folder, flag="--go_out")
 
 
 def _package_of(file: FileDescriptorProto, folder: Path) -> str:
