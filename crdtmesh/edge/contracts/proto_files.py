@@ -33,6 +33,7 @@ _SUFFIX: Final = ".proto"
 # Matches the package declaration of Google's own files.
 _GOOGLES: Final = re.compile(rb"^\s*package\s+google\b", re.MULTILINE)
 _SERVICE: Final = re.compile(rb"^\s*service\b", re.MULTILINE)
+_BARE_CR: Final = re.compile(rb"\r(?!\n)")
 _MISSING: Final = re.compile(r"^(.+): File not found", re.MULTILINE)
 # Matches protoc's log lines and warnings, which are not errors.
 _REMARK: Final = re.compile(r"WARNING: |[IW]\d{4} |.*?:\d+:\d+: warning: ")
@@ -103,7 +104,7 @@ def _is_wanted(folder: Path, path: Path) -> bool:
     A copy that declares a service is compiled, because an actor may implement that service. This applies only at the
     file's canonical path: anywhere else, the copy would redeclare names that other files import.
     """
-    text = (folder / path).read_bytes()
+    text = _BARE_CR.sub(b"\n", (folder / path).read_bytes())
     return _GOOGLES.search(text) is None or (path.parts[0] == "google" and _SERVICE.search(text) is not None)
 
 
@@ -140,17 +141,21 @@ def run_protoc(arguments: Sequence[str], folder: Path) -> subprocess.CompletedPr
 
 
 def _in_utf8(folder: Path, name: Path, copies: Path) -> Path:
-    """Returns the file for protoc, which reads only UTF-8. UTF-16, as PowerShell writes it, is converted in a copy.
+    """Returns the file for protoc, which reads only UTF-8, and ends a comment only at a line feed.
+
+    UTF-16, as PowerShell writes it, and lines that end in a bare CR are converted in a copy.
 
     Raises:
         UnreadableText: the file does not have the encoding that its byte order mark indicates.
     """
     data = (folder / name).read_bytes()
-    if not has_mark(data) or data.startswith(codecs.BOM_UTF8):
+    is_wide = has_mark(data) and not data.startswith(codecs.BOM_UTF8)
+    converted = decode(data).encode() if is_wide else _BARE_CR.sub(b"\n", data)
+    if converted == data:
         return name
     copy = copies / name
     copy.parent.mkdir(parents=True, exist_ok=True)
-    copy.write_text(decode(data), encoding="utf-8")
+    copy.write_bytes(converted)
     return copy
 
 

@@ -334,8 +334,8 @@ def test_the_methods_of_a_path_are_known(pages: Transcoding) -> None:
     assert set() == pages.verbs("/nothing")
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_files_saved_on_windows_are_read_identically(tmp_path: Path, encoding: str) -> None:
+@pytest.mark.parametrize(("encoding", "line_end"), [("utf-8-sig", "\r\n"), ("utf-16", "\r\n"), ("mac-roman", "\r")])
+def test_files_saved_on_other_systems_are_read_identically(tmp_path: Path, encoding: str, line_end: str) -> None:
     (tmp_path / "sizes.proto").write_text('syntax = "proto3"; package shop; message Size { int32 cm = 1; }')
     text = """// Küche
 syntax = "proto3";
@@ -343,7 +343,7 @@ package shop;
 import "sizes.proto";
 service Stock { rpc Take(Size) returns (Size); }
 """
-    (tmp_path / "stock.proto").write_bytes(text.replace("\n", "\r\n").encode(encoding))
+    (tmp_path / "stock.proto").write_bytes(text.replace("\n", line_end).encode(encoding))
 
     assert ["shop.Stock"] == [service.full_name for service in Transcoding(read_protos(tmp_path)).services]
 
