@@ -8,6 +8,8 @@ from pathlib import Path
 from types import FrameType, TracebackType
 from typing import Any, Final
 
+from crdtmesh.common.terminal_text import visible_lines
+
 _OWN_FOLDERS: Final = tuple(str(Path(__file__).parents[3] / name) + os.sep for name in ("crdtmesh", "gossip"))
 _PACKAGES_FOLDER: Final = sysconfig.get_path("purelib")
 _STANDARD_FOLDER: Final = sysconfig.get_path("stdlib")
@@ -56,7 +58,7 @@ def traceback_text(error: BaseException) -> str:
         part = parts.pop()
         part.stack[:] = [frame for frame in part.stack if _is_application(frame.filename)]
         parts += filter(None, [part.__cause__, part.__context__, *(part.exceptions or ())])
-    return "".join(described.format()).rstrip()
+    return visible_lines("".join(described.format()).rstrip())
 
 
 def _is_application(path: str) -> bool:

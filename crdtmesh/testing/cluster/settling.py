@@ -14,6 +14,7 @@ from crdtmesh.sdk.errors import CallError
 from crdtmesh.sdk.transport.in_process import polling
 from crdtmesh.testing.cluster.deployment import Deployment
 from crdtmesh.testing.cluster.simulation import CALM_NS, Simulation
+from crdtmesh.testing.cluster.stuck_projections import stuck_projections
 from crdtmesh.testing.cluster.world.scheduler import SECOND_NS
 from crdtmesh.testing.system.kit import NotSettled
 
@@ -93,7 +94,9 @@ async def settle(simulation: Simulation, deployment: Deployment, client_of: Call
                 return calls
         if scheduler.now_ns - began_ns > _SETTLE_S_MAX * SECOND_NS:
             names = ", ".join(sorted(set(pending))[:5]) or "calls that keep causing further calls"
-            raise NotSettled(f"not settled after {_SETTLE_S_MAX} simulated seconds: {names}")
+            raise NotSettled(
+                f"not settled after {_SETTLE_S_MAX} simulated seconds: {names}{stuck_projections(simulation)}"
+            )
 
 
 def _is_pending(simulation: Simulation, call: KeptCall, began_ns: int) -> bool:

@@ -15,6 +15,7 @@ from typing import Any, Final, cast
 from crdtmesh.testing.cluster.errors import Endless, awaited_by, location, stack_of
 from crdtmesh.testing.cluster.simulation import QUIET_NS, Process, Simulation
 from crdtmesh.testing.cluster.story import FAULT
+from crdtmesh.testing.cluster.stuck_projections import stuck_projections
 from crdtmesh.testing.cluster.tasks import Timer
 from crdtmesh.testing.cluster.world.loop import Due
 from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS
@@ -102,6 +103,8 @@ def _next_work_ns(simulation: Simulation, process: Process) -> float:
 
 def _too_busy(simulation: Simulation, task: asyncio.Task[Any], reason: str) -> Endless:
     """Returns an error that says where the test waits, and what keeps the cluster busy."""
+    if stuck := stuck_projections(simulation):
+        return Endless(f"{_waiting(task)}, and {reason}.{stuck}")
     causes = [
         f"{process.label} has a timer in {_owner(timer)}"
         for process in simulation.processes.values()

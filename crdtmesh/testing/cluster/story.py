@@ -4,6 +4,7 @@ import re
 import reprlib
 from typing import Final, NamedTuple
 
+from crdtmesh.common.terminal_text import visible
 from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS
 
 FAULT: Final = "*"
@@ -66,12 +67,12 @@ class Story:
         return "\n".join(parts)
 
     def formatted(self) -> list[str]:
-        """Returns each line as text, in columns."""
+        """Returns each line as text, in columns. Control characters in names and messages are escaped."""
         times = [time_text(line.at_ns) for line in self.lines]
         time_width = max(map(len, times), default=0)
         who_width = max((len(line.who) for line in self.lines), default=0)
         return [
-            f"{time:>{time_width}}  {line.who:<{who_width}}  {line.text}"
+            visible(f"{time:>{time_width}}  {line.who:<{who_width}}  {line.text}")
             for time, line in zip(times, self.lines, strict=True)
         ]
 
