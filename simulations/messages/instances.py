@@ -123,6 +123,8 @@ class InstanceWork(Workload):
             self._scheduler.after(run.faulty_ns // 2, lambda: self._release(TTL_S))
 
     def _release(self, ttl_s: int | None) -> None:
+        if self._ttl_s is None:  # the workload started late, so this release would undo the final one
+            return
         self._ttl_s = ttl_s
         cluster = cast("Cluster", self._conditions.mesh)
         for name in cluster.names:
