@@ -10,7 +10,6 @@ import tempfile
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 
-from crdtmesh.common.operating_system import termination_signals
 from crdtmesh.errors import StartError
 from crdtmesh.sdk import Client
 from crdtmesh.trial.cluster import Cluster
@@ -90,8 +89,9 @@ def demo_app(cluster: Cluster, tills: list[Till]) -> FastAPI:
 
 async def run(listener: socket.socket, folder: Path) -> None:
     stopped = asyncio.Event()
-    for number in (signal.SIGINT, *termination_signals()):
-        asyncio.get_running_loop().add_signal_handler(number, stopped.set)
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        if number != signal.SIGHUP or signal.getsignal(number) is not signal.SIG_IGN:  # nohup ignores it
+            asyncio.get_running_loop().add_signal_handler(number, stopped.set)
     cluster = Cluster(folder, 3, arguments=("--system", "shop", "--actors", f"{__package__}.actors:system"))
     print("starting three nodes", file=sys.stderr)
     try:
