@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from tests.nursery.node import fork
+from tests.waits import HANG_S
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,7 +34,7 @@ class Ran:
         return json.loads(self.err.splitlines()[-1])
 
 
-async def crdtmesh(*arguments: str, endpoint: str = "", timeout_s: float = 30.0) -> Ran:
+async def crdtmesh(*arguments: str, endpoint: str = "", timeout_s: float = HANG_S) -> Ran:
     """Runs one command."""
     with tempfile.TemporaryFile() as errors:
         process = await fork(arguments, _environment(endpoint), errors)
@@ -43,7 +44,7 @@ async def crdtmesh(*arguments: str, endpoint: str = "", timeout_s: float = 30.0)
         return Ran(code, out.decode(), errors.read().decode())
 
 
-async def python(*arguments: str, endpoint: str = "", timeout_s: float = 30.0) -> Ran:
+async def python(*arguments: str, endpoint: str = "", timeout_s: float = HANG_S) -> Ran:
     """Runs a program to its end."""
     process = await start_python(*arguments, endpoint=endpoint)
     out, err = await asyncio.wait_for(process.communicate(), timeout_s)
@@ -67,7 +68,7 @@ def _environment(endpoint: str) -> dict[str, str]:
     return {**found, "PYTHONFAULTHANDLER": "1", **({"CRDTMESH_ENDPOINT": endpoint} if endpoint else {})}
 
 
-async def ended(process: asyncio.subprocess.Process, *, timeout_s: float = 30.0) -> int | None:
+async def ended(process: asyncio.subprocess.Process, *, timeout_s: float = HANG_S) -> int | None:
     """Returns the exit code of a program that was asked to stop. If it hangs, fails the test with its stack trace."""
     try:
         await asyncio.wait_for(process.communicate(), timeout_s)
@@ -78,7 +79,7 @@ async def ended(process: asyncio.subprocess.Process, *, timeout_s: float = 30.0)
     return process.returncode
 
 
-async def eventually(check: Any, *, timeout_s: float = 40.0) -> Any:
+async def eventually(check: Any, *, timeout_s: float = HANG_S) -> Any:
     """Repeats an async check until its result is truthy. On timeout, returns the last result."""
     loop = asyncio.get_running_loop()
     give_up_s = loop.time() + timeout_s

@@ -17,10 +17,11 @@ from crdtmesh.trial.local_node import LocalNode
 from tests.e2e.cli import eventually
 from tests.e2e.watch import status
 from tests.nursery.node import NurseryNode
+from tests.waits import HANG_S
 
 ACTORS = "tests.e2e.actors:system"
 # Far above what a loaded machine needs for any test here; a test that hangs must not hang the suite.
-TEST_TIMEOUT_S = 180.0
+TEST_TIMEOUT_S = 4 * HANG_S
 
 
 class Nodes:
@@ -40,7 +41,9 @@ class Nodes:
         if "--discovery" in arguments:
             found = ()
         hosted = ("--actors", ACTORS) if actors else ()
-        node = NurseryNode(name, self.folder, cluster=self.cluster, arguments=(*found, *hosted, *arguments))
+        node = NurseryNode(
+            name, self.folder, cluster=self.cluster, arguments=(*found, *hosted, *arguments), start_timeout_s=HANG_S
+        )
         self.started.append(node)
         await node.start()
         return node

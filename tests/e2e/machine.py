@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from crdtmesh.trial.local_node import free_ports
+from tests.waits import HANG_S
 
 SCRIPT = Path(sys.executable).with_name("crdtmesh")
 
@@ -40,7 +41,7 @@ class Machine:
     async def run(self, line: str) -> str:
         """Runs a command line that must succeed, and returns its output."""
         process = await self.start(line)
-        out, _ = await asyncio.wait_for(process.communicate(), 60)
+        out, _ = await asyncio.wait_for(process.communicate(), HANG_S)
         assert 0 == process.returncode, f"{line}\n{(self.folder / 'log').read_text()}"
         return out.decode()
 

@@ -15,6 +15,7 @@ from crdtmesh.trial.local_node import LocalNode
 from tests.e2e.cli import eventually
 from tests.e2e.conftest import Nodes, Trio, hosted, linked, start_trio
 from tests.e2e.watch import digests, member_states, start_ids, status, value
+from tests.waits import HANG_S
 
 
 @pytest.fixture
@@ -52,7 +53,7 @@ async def test_frozen_host_is_disconnected_and_can_reconnect(nodes: Nodes) -> No
     async with Client(node.grpc) as client:
         await client.invoke("test", "count", "add", 3)
         os.kill(host, signal.SIGSTOP)
-        assert await eventually(is_left, timeout_s=30)
+        assert await eventually(is_left, timeout_s=HANG_S)
         with pytest.raises(NoHost):
             await client.invoke("test", "count", "add", 3)
         os.kill(host, signal.SIGCONT)
@@ -75,7 +76,7 @@ async def test_killed_node_recovers_the_rights_of_its_earlier_run(trio: Trio) ->
         return True
 
     async with Client(trio.c.grpc) as client:
-        assert await eventually(is_spent, timeout_s=60)
+        assert await eventually(is_spent, timeout_s=HANG_S)
     assert "rights.taken_back" in trio.c.log_path.read_text()
 
 
@@ -140,7 +141,7 @@ async def test_a_stalled_node_recovers_without_loss(trio: Trio) -> None:
     async def recovered() -> bool:
         return await _all_alive(trio) and await linked(trio.all) and len(await digests(trio.all)) == 1
 
-    assert await eventually(recovered, timeout_s=25.0)
+    assert await eventually(recovered, timeout_s=HANG_S)
     found = await value(trio.c, "list")
     assert isinstance(found, list | tuple)
     assert {f"stalled-{number}" for number in range(20)} <= set(found)

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.machine import Machine
+from tests.waits import HANG_S
 
 DOCS = Path(__file__).parents[2] / "docs"
 PYTHON = re.compile(r"[Ss]ave this as `(?P<name>\w+\.py)`:\n\n```python\n(?P<text>.*?)^```$", re.MULTILINE | re.DOTALL)
@@ -42,12 +43,12 @@ async def machine(tmp_path: Path, page: str) -> AsyncIterator[Machine]:
     process = await made.start(up)
     try:
         assert process.stdout is not None
-        assert b"is ready" in await asyncio.wait_for(process.stdout.readline(), 60)
+        assert b"is ready" in await asyncio.wait_for(process.stdout.readline(), HANG_S)
         yield made
     finally:
         if process.returncode is None:
             process.terminate()
-        await asyncio.wait_for(process.communicate(), 20)
+        await asyncio.wait_for(process.communicate(), HANG_S)
     assert 0 == process.returncode
 
 
@@ -66,14 +67,14 @@ async def check(machine: Machine, line: str, expected: list[str]) -> None:
         kept = {name: value for name, value in machine.environment.items() if not name.startswith("CRDTMESH_")}
         machine = Machine(machine.folder, kept)
     is_read = line.startswith(READS) or line == "crdtmesh calls"
-    deadline = time.monotonic() + (30 if is_read else 0)
+    deadline = time.monotonic() + (HANG_S if is_read else 0)
     is_error = bool(expected) and expected[0].startswith("error: ")
     log = machine.folder / "log"
     log.touch()
     while True:
         logged = log.stat().st_size
         process = await machine.start(runnable(line))
-        printed = (await asyncio.wait_for(process.communicate(), 90))[0].decode().splitlines()
+        printed = (await asyncio.wait_for(process.communicate(), HANG_S))[0].decode().splitlines()
         if is_error:
             printed = [each for each in log.read_bytes()[logged:].decode().splitlines() if each.startswith("error: ")]
         if process.returncode == int(is_error) and agree(expected, printed):

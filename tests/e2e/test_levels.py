@@ -14,6 +14,7 @@ from crdtmesh.trial.local_node import LocalNode
 from tests.e2e.cli import crdtmesh, eventually
 from tests.e2e.conftest import Nodes, Trio, linked, start_trio
 from tests.e2e.watch import remembers, status
+from tests.waits import HANG_S
 
 INCREMENT = Operation("increment", (1,))
 
@@ -99,7 +100,7 @@ async def test_dead_member_can_be_removed_from_the_voters(trio: Trio) -> None:
         async def is_dead() -> bool:
             return any(member.name == "c" and member.state == "dead" for member in await client.members())
 
-        assert await eventually(is_dead, timeout_s=40)
+        assert await eventually(is_dead, timeout_s=HANG_S)
         told = [warning for warning in (await client.status()).warnings if "unreachable voters: 'c'" in warning]
         assert 1 == len(told), "a dead node stays a voter until the operator removes it, so status warns"
         removed = await crdtmesh("members", "remove", "c", "--format", "json", endpoint=trio.a.grpc)
@@ -201,7 +202,7 @@ async def test_retry_of_an_unknown_update_is_not_done_twice(trio: Trio) -> None:
             )
         assert "unknown" == late.value.outcome
         await trio.b.start()
-        assert await eventually(lambda: linked_to(trio.a, "b"), timeout_s=30)
+        assert await eventually(lambda: linked_to(trio.a, "b"), timeout_s=HANG_S)
         changed, value = await client.state.update(
             "test", "stock", "PNCounter", INCREMENT, write="majority", operation_id="order-7", timeout=10
         )

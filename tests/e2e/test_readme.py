@@ -12,6 +12,7 @@ from tests.e2e.cli import eventually
 from tests.e2e.machine import Machine
 from tests.e2e.test_guide import check
 from tests.preconditions import require_multicast
+from tests.waits import HANG_S
 
 ROOT = Path(__file__).parents[2]
 README = ROOT / "README.md"
@@ -28,7 +29,7 @@ async def _running(machine: Machine, up: str) -> AsyncIterator[None]:
         yield
     finally:
         process.terminate()
-        await asyncio.wait_for(process.communicate(), 20)
+        await asyncio.wait_for(process.communicate(), HANG_S)
     assert 0 == process.returncode
 
 
@@ -87,14 +88,20 @@ async def machines(tmp_path: Path) -> AsyncIterator[list[Machine]]:
     finally:
         for process in running:
             process.terminate()
-        await asyncio.gather(*(asyncio.wait_for(process.communicate(), 20) for process in running))
+        await asyncio.gather(*(asyncio.wait_for(process.communicate(), HANG_S) for process in running))
     assert [0, 0] == [process.returncode for process in running]
 
 
 async def _started(machine: Machine, up: str) -> asyncio.subprocess.Process:
     process = await machine.start(up)
     assert process.stdout is not None
-    assert b"is ready" in await asyncio.wait_for(process.stdout.readline(), 30)
+    try:
+        assert b"is ready" in await asyncio.wait_for(process.stdout.readline(), HANG_S)
+    except BaseException:
+        with contextlib.suppress(ProcessLookupError):
+            process.kill()
+        await process.communicate()
+        raise
     return process
 
 

@@ -5,6 +5,7 @@ from contextlib import AsyncExitStack
 
 from gossip import Agent, AgentConfig, Endpoint, MemoryNetwork, seeker
 from gossip.discovery import static
+from tests.waits import HANG_S
 
 
 async def test_node_that_has_a_peer_finds_a_listed_name_at_its_new_address(monkeypatch):
@@ -26,7 +27,7 @@ async def test_node_that_has_a_peer_finds_a_listed_name_at_its_new_address(monke
 
     monkeypatch.setattr(static, "addresses_of", addresses_of)
     monkeypatch.setattr(seeker, "RESOLVE_INTERVAL_S", 0.05)
-    async with AsyncExitStack() as stack, asyncio.timeout(5):
+    async with AsyncExitStack() as stack, asyncio.timeout(HANG_S):
         addresses[:] = [(await start("b")).local.endpoint]
         a = await start("a", listed)
         await until_known("b")

@@ -36,6 +36,7 @@ from crdtmesh.runtime.registry.placement import Placement
 from crdtmesh.runtime.runtime import Runtime
 from crdtmesh.runtime.workflow import Route, RouteKind, Workflow
 from tests.unit.crdtmesh.replication.mesh import with_all_features
+from tests.waits import HANG_S
 
 KEY = EntryKey("shops", "stock", "PNCounter")
 
@@ -219,7 +220,7 @@ async def test_commit_of_an_update_without_a_turn_also_releases_its_push_and_oth
     await bench.engine.flushed()
     await bench.engine.flushed()
     bench.engine.commits.finished(bench.written[-1], None)
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(HANG_S):
         await read
 
     assert [(1, STATE_CHANGED, b"5")] == bench.replies
@@ -275,7 +276,7 @@ async def test_commit_that_finishes_during_the_pass_that_starts_waiting_is_repor
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(Replica, "awaits_disk", property(finish_first))
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(HANG_S):
             await bench.engine.committed()
 
 
@@ -443,7 +444,7 @@ def watch(bench: Bench, token: str = "") -> WatchStream:
 
 async def test_watch_receives_a_change_once_it_is_on_disk(bench: Bench) -> None:
     stream = watch(bench)
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(HANG_S):
         await stream.next()
         stream.done()
         bench.update(5)

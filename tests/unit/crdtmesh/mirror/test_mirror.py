@@ -15,6 +15,7 @@ from crdtmesh.sdk.entries.tables import Tables
 from crdtmesh.sdk.errors import LimitReached, NotConnected
 from crdtmesh.wire import payloads
 from crdtmesh.wire.gen.crdtmesh.v1.actors_pb2 import ActorInfo
+from tests.waits import HANG_S
 
 
 class Node:
@@ -57,7 +58,7 @@ async def follow_until_equal(node, decoded=None):
         made = mirror.Mirror(node, "shop", "", Tables(database), decoded=decoded)
         following = asyncio.create_task(made.follow(lambda: None))
         try:
-            async with asyncio.timeout(5):
+            async with asyncio.timeout(HANG_S):
                 while node.keys != [name for (name,) in database.execute("SELECT name FROM entries ORDER BY 1")]:
                     assert not following.done()
                     await asyncio.sleep(0.01)
@@ -125,7 +126,7 @@ async def test_state_moves_to_its_actors_table_if_the_host_starts_after_the_mirr
     with closing(sqlite3.connect(":memory:", isolation_level=None)) as database:
         made = mirror.Mirror(node, "shop", "", Tables(database), decoded=None)
         following = asyncio.create_task(made.follow(lambda: actors.append(sales)))
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(HANG_S):
             while not actors or database.execute("SELECT * FROM entries").fetchall():
                 assert not following.done()
                 await asyncio.sleep(0.01)

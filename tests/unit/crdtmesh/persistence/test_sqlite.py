@@ -20,6 +20,7 @@ from crdtmesh.persistence.errors import CorruptRecord, StoreFailed, StoreForeign
 from crdtmesh.persistence.sqlite import LOG_FILE_BYTES_KEPT, SqliteOptions, SqliteStore
 from crdtmesh.persistence.store_files import DATABASE_NAME, PAGE_SIZE_BYTES, log_of, read_meta
 from crdtmesh.testing.cluster.world.store_image import records_of
+from tests.waits import HANG_S
 
 LEAVES = (0x0A, 0x0D)
 """The first byte of a page that holds rows, of a table without row ids and of one with them."""
@@ -208,7 +209,7 @@ def test_full_disk_fails_the_group_and_every_later_one(tmp_path: Path) -> None:
     def write(seq: int, data: bytes) -> None:
         store.write(seq, [LogRecord(data)])
         with changed:
-            assert changed.wait_for(lambda: len(seen) == seq, timeout=10)
+            assert changed.wait_for(lambda: len(seen) == seq, timeout=HANG_S)
 
     store = SqliteStore(options(tmp_path, size_bytes_max=128 * 1024), completion)
     store.open()
@@ -258,7 +259,7 @@ def test_trim_removes_rows_of_groups_in_the_same_transaction(tmp_path: Path) -> 
     are_queued = threading.Event()
 
     def hold(seq: int, error: str | None) -> None:
-        are_queued.wait(10)
+        are_queued.wait(HANG_S)
 
     store = SqliteStore(options(tmp_path), hold)
     store.open()
@@ -328,7 +329,7 @@ def test_file_torn_while_the_log_was_copied_into_it_is_read_with_its_log(tmp_pat
     store = SqliteStore(options(tmp_path / "running"), lambda seq, error: done.set())
     store.open()
     store.write(1, [StateRecord(b"key", b"x" * 100_000)])
-    assert done.wait(10)
+    assert done.wait(HANG_S)
     shutil.copytree(tmp_path / "running", tmp_path / "crashed")
     store.close()
     with (tmp_path / "crashed" / DATABASE_NAME).open("r+b") as file:
@@ -345,7 +346,7 @@ def test_crashed_directory_of_another_node_is_refused_and_nothing_is_touched(tmp
     store = SqliteStore(options(tmp_path / "running"), lambda seq, error: done.set())
     store.open()
     store.write(1, [LogRecord(b"log")])
-    assert done.wait(10)
+    assert done.wait(HANG_S)
     shutil.copytree(tmp_path / "running", tmp_path / "crashed", ignore=shutil.ignore_patterns("*-shm"))
     store.close()
     before = contents(tmp_path / "crashed")

@@ -16,6 +16,7 @@ from crdtmesh.wire import payloads
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2 as pb
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2_grpc
 from crdtmesh.wire.gen.spawn.actors import protocol_pb2
+from tests.waits import HANG_S
 
 
 class Stream:
@@ -50,7 +51,7 @@ class Stream:
 
     async def next(self) -> Any:
         """Returns the peer's next message, or None if it has half-closed the stream."""
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(HANG_S):
             return await self.received.get()
 
     async def send(self, message: Any) -> None:
@@ -91,7 +92,7 @@ class Node(actors_pb2_grpc.ActorHostServicer, actors_pb2_grpc.ActorsServicer):
 
     async def stream(self) -> Stream:
         """The next stream that was opened."""
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(HANG_S):
             return await self._streams.get()
 
     async def Connect(self, requests: AsyncIterator[Any], context: Any) -> None:  # noqa: N802

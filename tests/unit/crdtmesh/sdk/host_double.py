@@ -12,6 +12,7 @@ from crdtmesh.sdk import Context, Host, ORSet, PNCounter, System, action
 from crdtmesh.wire import payloads, values
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2 as pb
 from crdtmesh.wire.gen.spawn.actors import actor_pb2
+from tests.waits import HANG_S
 
 if TYPE_CHECKING:
     from tests.unit.crdtmesh.sdk.conftest import Node, Stream
@@ -122,7 +123,7 @@ def system() -> System:
         @action
         async def wait(self, ctx: Context, name: str) -> str:
             task = asyncio.current_task()
-            async with asyncio.timeout(5):
+            async with asyncio.timeout(HANG_S):
                 await gates[name].wait()
             assert task is asyncio.current_task()
             return name
@@ -219,7 +220,7 @@ async def running(node: Node) -> AsyncIterator[HostDouble]:
     while await double.stream.next() is not None:
         pass
     double.stream.close()
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(HANG_S):
         await task
 
 

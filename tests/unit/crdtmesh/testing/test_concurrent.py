@@ -7,6 +7,7 @@ import pytest
 
 from crdtmesh.sdk import CallTimeout, Context, DefinitionError, PNCounter, System, action, follows, listens, timer
 from crdtmesh.testing import ActorTestKit, SystemKit
+from tests.waits import HANG_S
 
 
 class Desk:
@@ -79,7 +80,7 @@ async def kit(request):
 
 
 async def until_running(count):
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(HANG_S):
         while Desk.running < count:  # noqa: ASYNC110 - the handlers only count
             await asyncio.sleep(0)
     for _ in range(50):  # time for a call beyond the limit to start

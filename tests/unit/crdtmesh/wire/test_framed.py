@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from crdtmesh.wire.framed import MESSAGE_SIZE_BYTES_MAX, FramedConnection
+from tests.waits import HANG_S
 
 Pair = tuple[FramedConnection, FramedConnection]
 
@@ -65,7 +66,7 @@ async def test_a_length_beyond_the_limit_closes_before_anything_is_kept() -> Non
     connection = await _over(left)
     right.sendall((MESSAGE_SIZE_BYTES_MAX + 1).to_bytes(4, "big"))
 
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(HANG_S):
         assert await connection.read() is None
     right.close()
 
@@ -86,7 +87,7 @@ async def test_a_writer_waits_for_a_reader_that_does_not_read(pair: Pair) -> Non
             await asyncio.shield(writing)
     assert written < 10
 
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(HANG_S):
         for _ in range(20):
             assert message == await pair[1].read()
         await writing
@@ -94,7 +95,7 @@ async def test_a_writer_waits_for_a_reader_that_does_not_read(pair: Pair) -> Non
 
 async def test_write_to_a_closed_connection_is_detected_by_the_reader(pair: Pair) -> None:
     pair[1].abort()
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(HANG_S):
         assert await pair[0].read() is None
 
     await pair[0].write(b"nobody")
@@ -119,7 +120,7 @@ async def test_messages_are_delivered_in_order_and_wait_for_a_requested_pause(pa
 
     may_go_on.set()
     pair[0].end()
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(HANG_S):
         await reading
     assert [b"first", b"slow", b"last"] == taken
 
@@ -132,7 +133,7 @@ async def test_exception_in_a_message_handler_ends_only_its_reader(pair: Pair) -
     await asyncio.sleep(0)
     await pair[0].write(b"bad")
     with pytest.raises(KeyError, match="bad"):
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(HANG_S):
             await reading
     await pair[0].write(b"next")
     assert b"next" == await pair[1].read()

@@ -30,6 +30,7 @@ from crdtmesh.runtime.runtime import Runtime
 from crdtmesh.wire import values
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, values_pb2
 from tests.unit.crdtmesh.replication.mesh import with_all_features
+from tests.waits import HANG_S
 
 LIST, STOCK = ActorAddress("shop", "list"), ActorAddress("shop", "stock")
 KEY = EntryKey("shop", "list", "ORSet")
@@ -115,7 +116,7 @@ class Bench:
 @pytest.fixture
 async def bench() -> AsyncIterator[Bench]:
     made = Bench()
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(HANG_S):
         yield made
     made.pumping.cancel()
     made.engine.close()

@@ -37,6 +37,7 @@ from crdtmesh.sdk.transport.unary import STREAMED_BYTES_MAX, STREAMED_FROM, Unar
 from crdtmesh.wire.framed import MESSAGE_SIZE_BYTES_MAX
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, actors_pb2_grpc, shortcuts_pb2, state_pb2_grpc
 from crdtmesh.wire.gen.crdtmesh.v1 import state_pb2 as pb
+from tests.waits import HANG_S
 
 
 class Words(state_pb2_grpc.StateServicer):
@@ -301,7 +302,7 @@ async def test_cancelled_call_ends_at_the_node(served: Served) -> None:
     with pytest.raises(CallTimeout) as late:
         await served.get("wait", timeout_s=0.05)
     assert "unknown" == late.value.outcome
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(HANG_S):
         await served.words.is_closed.wait()
 
 

@@ -3,6 +3,7 @@ import weakref
 from collections.abc import Iterable
 
 from crdtmesh.edge.grpc_api.pump import QUEUED_BYTES_MAX, Pump
+from tests.waits import HANG_S
 
 
 class Stream:
@@ -70,7 +71,7 @@ async def test_pump_accepts_data_up_to_its_limit() -> None:
     pump = Pump(Stream().write, _joined)
     pump.put("as much as may be queued", QUEUED_BYTES_MAX)
 
-    await asyncio.wait_for(pump.room(), 1)
+    await asyncio.wait_for(pump.room(), HANG_S)
 
 
 async def test_the_end_comes_after_what_is_queued() -> None:
@@ -83,7 +84,7 @@ async def test_the_end_comes_after_what_is_queued() -> None:
     assert not running.done()
 
     stream.release()
-    await asyncio.wait_for(running, 1)
+    await asyncio.wait_for(running, HANG_S)
 
     assert ["last"] == stream.written
 
@@ -94,7 +95,7 @@ async def test_an_idle_pump_ends_at_once() -> None:
     await _settle()
     pump.end()
 
-    await asyncio.wait_for(running, 1)
+    await asyncio.wait_for(running, HANG_S)
 
 
 async def test_ended_stream_frees_its_queued_data() -> None:

@@ -22,6 +22,7 @@ from crdtmesh.edge.grpc_api.pubsub import Messages
 from crdtmesh.edge.grpc_api.server import POLL_S, POLLS_MAX, GrpcServer, Service
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, actors_pb2_grpc, state_pb2, state_pb2_grpc
+from tests.waits import HANG_S
 
 ACTORS = "crdtmesh.v1.Actors"
 
@@ -129,7 +130,7 @@ async def test_refused_request_is_freed_with_its_call(tmp_path: Path, is_stream:
     server = GrpcServer([service], on_rejected=lambda *_: None, access=Access("home"))
     await server.start(host="127.0.0.1", port=0, socket_path=tmp_path / "n.sock")
     try:
-        async with grpc.aio.insecure_channel(f"127.0.0.1:{server.port}") as channel, asyncio.timeout(10):
+        async with grpc.aio.insecure_channel(f"127.0.0.1:{server.port}") as channel, asyncio.timeout(HANG_S):
             stub = state_pb2_grpc.StateStub(channel)
             call = stub.Watch(state_pb2.WatchStateRequest()) if is_stream else stub.Get(state_pb2.GetStateRequest())
             assert grpc.StatusCode.INVALID_ARGUMENT == await call.code()
@@ -154,7 +155,7 @@ async def test_unparsable_consume_message_is_a_client_error(tmp_path: Path, is_f
     await server.start(host="127.0.0.1", port=0, socket_path=tmp_path / "n.sock")
     valid = [] if is_first else [actors_pb2.ConsumeBatch(topic="orders", name="billing").SerializeToString()]
     try:
-        async with grpc.aio.insecure_channel(f"127.0.0.1:{server.port}") as channel, asyncio.timeout(10):
+        async with grpc.aio.insecure_channel(f"127.0.0.1:{server.port}") as channel, asyncio.timeout(HANG_S):
             call = channel.stream_stream(f"/{ACTORS}/Consume")()
             for message in (*valid, b"\xff"):
                 await call.write(message)

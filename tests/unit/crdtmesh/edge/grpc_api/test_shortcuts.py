@@ -23,6 +23,7 @@ from crdtmesh.wire.framed import SHORTCUT_METADATA
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2 as pb
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2_grpc, shortcuts_pb2, shortcuts_pb2_grpc
 from tests.unit.crdtmesh.edge.http_api.test_server import Api
+from tests.waits import HANG_S
 
 
 class Echo(actors_pb2_grpc.ActorsServicer):
@@ -79,7 +80,7 @@ async def _echoed(stream: Any, *ids: int) -> bool:
 
 
 async def _happened(event: asyncio.Event) -> None:
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(HANG_S):
         await event.wait()
 
 
@@ -160,7 +161,7 @@ async def test_a_key_is_good_for_one_connection_and_one_stream(served: Served, c
         reader, writer = await asyncio.open_unix_connection(offer.path)
         writers.append(writer)
         writer.write(len(key).to_bytes(4, "big") + key.encode())
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(HANG_S):
             return await reader.read(4)
 
     assert b"" == await shown("0" * 32)

@@ -4,12 +4,13 @@ import asyncio
 from unittest.mock import Mock
 
 from crdtmesh.edge.grpc_api.subscription import QUEUED_BYTES_MAX, Subscription
+from tests.waits import HANG_S
 
 
 async def test_message_above_the_backlog_limit_is_dropped_only_if_others_wait() -> None:
     subscription, large = Subscription(), Mock(payload=bytes(QUEUED_BYTES_MAX + 1))
     subscription.deliver_message(large)
     subscription.deliver_message(large)
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(HANG_S):
         assert (0, large) == await subscription.next()
     assert 1 == subscription.lagged

@@ -16,6 +16,7 @@ from crdtmesh.runtime.definition import ActorDefinition
 from crdtmesh.runtime.errors import ErrorCode, RegistrationRefused
 from crdtmesh.runtime.messages import CallFailure, StateUpdate, TurnColumns
 from crdtmesh.wire.gen.spawn.actors.protocol_pb2 import ActorInvocationResponse
+from tests.waits import HANG_S
 
 
 class Engine:
@@ -106,7 +107,7 @@ async def test_call_cancelled_within_its_batch_is_not_made() -> None:
 
 
 async def until(condition: Callable[[], bool]) -> None:
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(HANG_S):
         while not condition():  # noqa: ASYNC110  # real sockets
             await asyncio.sleep(0.001)
 

@@ -12,6 +12,7 @@ import pytest
 
 from crdtmesh.node.actors import supervisor
 from crdtmesh.node.actors.host_process import HostProcess
+from tests.waits import HANG_S
 
 
 async def test_a_host_that_can_not_be_started_now_is_started_later(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -30,7 +31,7 @@ async def test_a_host_that_can_not_be_started_now_is_started_later(monkeypatch: 
     monkeypatch.setattr(supervisor, "BACKOFF_FIRST_S", 0.001)
     host = HostProcess("x:y", socket=Path("none"), log_level="info", stop_timeout_s=5, on_refused=lambda: None)
     host.start()
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(HANG_S):
         await started.wait()
     await host.stop()
     assert [0, 1, 2] == tries
@@ -56,7 +57,7 @@ async def test_host_that_is_being_started_when_the_node_becomes_ready_is_release
     monkeypatch.setattr(asyncio, "create_subprocess_exec", start_meanwhile)
     host.start()
     try:
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(HANG_S):
             child = await children.get()
             assert b"[b'1', b'']\n" == await child.stdout.readline()
     finally:

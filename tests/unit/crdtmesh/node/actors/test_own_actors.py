@@ -10,6 +10,7 @@ from crdtmesh.config.settings import NodeConfig
 from crdtmesh.node.actors import own_actors
 from crdtmesh.node.actors.host_process import HostProcess
 from crdtmesh.node.actors.own_actors import OwnActors
+from tests.waits import HANG_S
 
 
 @pytest.fixture
@@ -27,7 +28,7 @@ async def test_a_node_goes_on_without_actors_whose_import_takes_too_long(
     actors: OwnActors, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(own_actors, "TIMEOUT_S", 0.001)
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(HANG_S):
         await actors.tried(is_stopping=lambda: False)
 
 
@@ -37,7 +38,7 @@ async def test_a_node_that_is_to_stop_does_not_wait_for_an_import(actors: OwnAct
     await asyncio.sleep(0)
     stop_requested.set()
     actors.stopping()
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(HANG_S):
         await trying
 
 

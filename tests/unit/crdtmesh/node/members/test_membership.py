@@ -20,6 +20,7 @@ from crdtmesh.node.members.membership import Membership, _agent_config
 from crdtmesh.node.mesh_tag import MeshTag
 from crdtmesh.node.security.security import NodeSecurity
 from tests.preconditions import require_multicast
+from tests.waits import HANG_S
 
 TAG = MeshTag(cluster="c", start_id=bytes(16), link_port=1, grpc_port=2)
 
@@ -100,7 +101,7 @@ async def test_members_say_when_they_were_last_heard(tmp_path: Path) -> None:
         )
         nodes.append(Membership(config, TAG, NodeSecurity(config), on_change=changed))
         await nodes[-1].start()
-    await asyncio.wait_for(met.wait(), 30)
+    await asyncio.wait_for(met.wait(), HANG_S)
 
     begun_ms = time.time_ns() // 1_000_000
     nodes[0].link_down("b", CloseReason.LOST, heard_ns=time.monotonic_ns())
@@ -170,7 +171,7 @@ async def test_mdns_is_retried_if_its_restart_at_a_new_address_failed(
     await node.start()
     node.follow_address(AsyncMock())
     try:
-        await asyncio.wait_for(restarted.wait(), 5)
+        await asyncio.wait_for(restarted.wait(), HANG_S)
         for _ in range(10):
             await asyncio.sleep(0)
 

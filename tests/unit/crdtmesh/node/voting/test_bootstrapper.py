@@ -15,6 +15,7 @@ from crdtmesh.replication.levels import NON_VOTERS_KEY
 from crdtmesh.replication.quorum.bootstrap_status import INVITED, NEW, BootstrapStatus, single_node_status
 from crdtmesh.replication.quorum.voter_registrations import LIST_KEY
 from tests.unit.crdtmesh.replication.mesh import Mesh
+from tests.waits import HANG_S
 
 OLD = single_node_status("old", 20, "01234567")
 
@@ -129,7 +130,7 @@ async def test_node_becomes_no_voter_of_a_single_node_mesh_while_a_member_of_a_l
     assert registered.empty()
 
     alive.remove("c")
-    assert "shop" == await asyncio.wait_for(registered.get(), 30)
+    assert "shop" == await asyncio.wait_for(registered.get(), HANG_S)
     bootstrapper.close()
 
 
@@ -234,7 +235,7 @@ async def test_replica_of_a_dissolved_mesh_renews_its_hellos_and_searches_again(
     voter.dissolve_mesh(wall_ms=mesh.wall_ms)
     mesh.settle()
     bootstrapper.entry_changed(LIST_KEY)
-    await asyncio.wait_for(relinked.wait(), 5)
+    await asyncio.wait_for(relinked.wait(), HANG_S)
     assert bootstrapper.status.is_new, "the former voter may have joined a mesh since its last hello"
 
     bootstrapper.meets("b", NEW.capabilities())

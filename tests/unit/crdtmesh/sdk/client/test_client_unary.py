@@ -25,6 +25,7 @@ from crdtmesh.sdk.errors import (
 from crdtmesh.sdk.transport.unary import STREAMED_FROM, UnaryCalls
 from crdtmesh.wire.gen.crdtmesh.v1 import cluster_pb2, state_pb2, state_pb2_grpc
 from crdtmesh.wire.gen.spawn.actors import protocol_pb2
+from tests.waits import HANG_S
 
 if TYPE_CHECKING:
     from tests.unit.crdtmesh.sdk.conftest import Node
@@ -68,7 +69,7 @@ async def test_unary_call_interrupted_after_a_refusal_is_not_applied(node: Node)
             await client.send("s", "a", "refused")
         node.is_silent = True
         cut = asyncio.create_task(client.send("s", "a", "cut"))
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(HANG_S):
             await node.was_silent.wait()
         await node.stop()
         with pytest.raises(NodeDraining) as caught:

@@ -14,6 +14,7 @@ import pytest
 from crdtmesh.wire import payloads
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2 as pb
 from crdtmesh.wire.gen.spawn.actors import actor_pb2
+from tests.waits import HANG_S
 
 MODULE = """
 import asyncio, concurrent.futures, ctypes, multiprocessing, os, pathlib, signal, subprocess, time
@@ -193,7 +194,7 @@ async def test_children_end_with_their_host(host, number):
     await host.process.wait()
     for child in children:
         with contextlib.suppress(psutil.NoSuchProcess):
-            async with asyncio.timeout(10):
+            async with asyncio.timeout(HANG_S):
                 while child.status() != psutil.STATUS_ZOMBIE:  # noqa: ASYNC110
                     await asyncio.sleep(0.02)
 

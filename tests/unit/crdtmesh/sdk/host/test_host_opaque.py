@@ -12,6 +12,7 @@ from crdtmesh.sdk import Context, Host, System, action, listens, timer
 from crdtmesh.wire import payloads
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2 as pb
 from crdtmesh.wire.gen.spawn.actors import actor_pb2
+from tests.waits import HANG_S
 
 if TYPE_CHECKING:
     from tests.unit.crdtmesh.sdk.conftest import Node, Stream
@@ -109,7 +110,7 @@ async def running(node: Node) -> AsyncIterator[Double]:
     while await stream.next() is not None:
         pass
     stream.close()
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(HANG_S):
         await task
 
 
