@@ -38,6 +38,7 @@ BENCHMARKS: Final = (
     "stores",
     "scale",
     "volume",
+    "bursts",
     "mesh_bytes",
     "crdt_apply",
     "crdt_core",
@@ -93,6 +94,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
             cases=frozenset(given.case),
             keys=given.keys,
             jobs=given.jobs,
+            instances=given.instances,
             nodes=given.nodes,
             minutes=given.minutes,
             scratch_parent=given.scratch,
@@ -140,6 +142,7 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument(
         "--jobs", type=int, default=100_000, help="waiting jobs of `growth`, and messages of `drain` (default: 100,000)"
     )
+    parser.add_argument("--instances", type=int, default=10_000, help="instances of `bursts` (default: 10,000)")
     parser.add_argument("--nodes", type=int, default=30, help="nodes of `large_mesh` (default: 30)")
     parser.add_argument("--minutes", type=float, default=5.0, help="length of the steady run of `growth` (default: 5)")
     parser.add_argument(

@@ -41,6 +41,7 @@ class Options:
         cases: the names of the cases to run, or empty for all.
         keys: the number of keys in the benchmark `scale`.
         jobs: the number of waiting jobs in the benchmark `growth`.
+        instances: the number of instances in the benchmark `bursts`.
         nodes: the number of nodes in the benchmark `large_mesh`. Five of them vote.
         minutes: the length of the steady run of `growth`.
         scratch_parent: where data directories are created. It must be on the disk whose syncs are to be measured.
@@ -51,6 +52,7 @@ class Options:
     cases: frozenset[str] = field(default_factory=frozenset)
     keys: int = 1_000_000
     jobs: int = 100_000
+    instances: int = 10_000
     nodes: int = 30
     minutes: float = 5.0
     scratch_parent: Path = Path("/var/tmp")
@@ -63,6 +65,8 @@ class Options:
             raise ValueError(f"--keys of 1,000 to 10,000,000 expected, got {self.keys}")
         if not 100 <= self.jobs <= 100_000:
             raise ValueError(f"--jobs of 100 to 100,000 expected, got {self.jobs}")
+        if not 100 <= self.instances <= 100_000:
+            raise ValueError(f"--instances of 100 to 100,000 expected, got {self.instances}")
         if not 6 <= self.nodes <= 257:
             raise ValueError(f"--nodes of 6 to 257 expected, got {self.nodes}")
         if not 0 < self.minutes <= 10_000:

@@ -26,10 +26,16 @@ _IDLE_SHARE: Final = 0.1
 
 
 class Node(LocalNode):
-    """A node that hosts the orders, and records its stalls. `stack` kills it."""
+    """A node that hosts the system of the module `actors`, and records its stalls. `stack` kills it."""
 
     def __init__(
-        self, stack: contextlib.AsyncExitStack, folder: Path, name: str, seed: LocalNode | None = None
+        self,
+        stack: contextlib.AsyncExitStack,
+        folder: Path,
+        name: str,
+        seed: LocalNode | None = None,
+        *,
+        actors: str = orders.__name__,
     ) -> None:
         self.data = folder / name
         self._stalls = folder / f"{name}.stalls"
@@ -39,12 +45,16 @@ class Node(LocalNode):
             name,
             folder,
             cluster="benchmarks",
-            arguments=(*discovery, "--actors", f"{orders.__name__}:system"),
+            arguments=(*discovery, "--actors", f"{actors}:system"),
             environment={beating_node.VARIABLE: str(self._stalls)},
             start_timeout_s=_TIMEOUT_S,
         )
-        self._program = (beating_node.__name__, "up")
+        self.run_as(beating_node.__name__)
         stack.push_async_callback(self.kill)
+
+    def run_as(self, module: str) -> None:
+        """Sets the module that provides the command line at the next start."""
+        self._program = (module, "up")
 
     def take_stall_s(self) -> float:
         """Returns the longest stall since the previous call."""
@@ -96,7 +106,7 @@ async def measure_replacement(folder: Path, count: int) -> list[Reading]:
 async def _fill(nodes: Sequence[Node], count: int) -> None:
     """Forms a cluster, and restarts it with the orders."""
     for node in nodes:
-        await _start_voter(node)
+        await start_voter(node)
     for node in reversed(nodes):
         await node.stop()
     progress(f"volume: storing {count:,} orders")
@@ -109,7 +119,8 @@ async def _fill(nodes: Sequence[Node], count: int) -> None:
     await asyncio.gather(*(node.start() for node in nodes))
 
 
-async def _start_voter(node: Node) -> None:
+async def start_voter(node: Node) -> None:
+    """Starts a node, and waits until it votes and is idle."""
     await node.start()
     async with asyncio.timeout(_TIMEOUT_S), Client(node.grpc, timeout=60) as client:
         while node.name not in (await client.status()).majority.voters:  # noqa: ASYNC110 - no event signals it
@@ -124,7 +135,7 @@ async def _join(ready: Sequence[Node], new: Node, count: int) -> list[Reading]:
         node.take_stall_s()
     failures = 0
     async with Client(ready[0].grpc) as client, asyncio.TaskGroup() as tasks:
-        joining = tasks.create_task(_start_voter(new))
+        joining = tasks.create_task(start_voter(new))
         while not joining.done():
             results = await asyncio.gather(*(_succeeds(client, number) for number in range(_CALLED_ORDERS)))
             failures += results.count(False)
