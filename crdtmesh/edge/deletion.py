@@ -90,6 +90,7 @@ class Removal:
 
     async def _delete(self, named: ActorAddress) -> bool | CallFailure:
         actor = self._engine.runtime.instances.resolve(named)
+        self._engine.woken().drop_plain_messages(actor)
         if (failure := await self._fetch(actor)) is not None:
             return failure
         deleting = self._engine.runtime.instances.deleting

@@ -26,6 +26,7 @@ from crdtmesh.runtime.events import (
     EventIdsShared,
     EventWriteNested,
     ExpiryStopped,
+    MessagesDropped,
     OffersChanged,
     OneWayCallFailed,
     PeerLost,
@@ -98,6 +99,20 @@ class Reports:
             detail = logs.without_values(failure.message)
             logs.event(_LOG, logging.WARNING, "call.failed", call=what, code=code, detail=detail, **fields)
 
+    def _turn_abandoned(self, event: TurnAbandoned) -> None:
+        fields = call_fields(event.actor, event.action, event.metadata)
+        if self._may_log_call(fields, "abandoned"):
+            logs.event(_LOG, logging.WARNING, "actor.given_up", detail=event.message, **fields)
+
+    def _messages_dropped(self, event: MessagesDropped) -> None:
+        code = "draining" if event.is_shutdown else "mailbox_full"
+        self._counters.calls += event.calls
+        self._counters.failures[code] = self._counters.failures.get(code, 0) + event.calls
+        if event.is_shutdown or self._limit():
+            cause = "the drain timeout has passed" if event.is_shutdown else "the node's backlog is full"
+            detail = f"{event.calls} calls to subscribers were dropped, because {cause}"
+            logs.event(_LOG, logging.WARNING, "call.failed", call="plain messages", code=code, detail=detail)
+
     def runtime_event(self, event: Event) -> None:
         """Counts or logs a notification from the actor runtime, or passes it to the node's hook for it."""
         if isinstance(event, OffersChanged):
@@ -109,9 +124,7 @@ class Reports:
             if self._limit():
                 logs.event(_LOG, logging.WARNING, "actor.definition_conflict", detail=event.message)
         elif isinstance(event, TurnAbandoned):
-            fields = call_fields(event.actor, event.action, event.metadata)
-            if self._may_log_call(fields, "abandoned"):
-                logs.event(_LOG, logging.WARNING, "actor.given_up", detail=event.message, **fields)
+            self._turn_abandoned(event)
         elif isinstance(event, Advice):
             _log_advice(event)
         elif isinstance(event, PeerLost):
@@ -124,6 +137,8 @@ class Reports:
                 logs.event(_LOG, logging.WARNING, "actor.state_conflict", actor=str(event.actor), losers=event.losers)
         elif isinstance(event, OneWayCallFailed):
             self._call_failed(event)
+        elif isinstance(event, MessagesDropped):
+            self._messages_dropped(event)
         else:
             self._counters.rejected[event.reason] = self._counters.rejected.get(event.reason, 0) + 1
             if self._limit():

@@ -210,13 +210,17 @@ class Announcements:
         self._lost: Collection[str] = ()
         self._abilities: Mapping[str, Collection[Ability]] = {}
 
-    def set_entry(self, node: str, value: Any) -> None:
-        """Records the replicated value in which a node announces its actors. A malformed value counts as absent."""
-        entry = _read(value)
+    def set_entry(self, node: str, value: Any) -> bool:
+        """Records the replicated value in which a node announces its actors. A malformed value counts as absent.
+
+        Returns True if it equals the node's previous announcement, except perhaps for the topics.
+        """
+        before, entry = self._entries.get(node), _read(value)
         if entry is None:
             self._entries.pop(node, None)
-        else:
-            self._entries[node] = entry
+            return False
+        self._entries[node] = entry
+        return before is not None and before._replace(topics=entry.topics) == entry
 
     def start_of(self, node: str) -> str | None:
         """Returns the start id in a node's announcement, in hex; None if the node has announced nothing.

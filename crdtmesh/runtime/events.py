@@ -128,6 +128,13 @@ class OneWayCallFailed(NamedTuple):
     attempt: int = 1
 
 
+class MessagesDropped(NamedTuple):
+    """Calls of plain messages were not made, because the backlog was full or a shutdown has timed out."""
+
+    calls: int
+    is_shutdown: bool = False
+
+
 class RemoteCallsQueued(NamedTuple):
     """There are calls or cancellations to send to a system in another mesh."""
 
@@ -147,4 +154,5 @@ Event = (
     | PeerLost
     | StateConflict
     | OneWayCallFailed
+    | MessagesDropped
 )

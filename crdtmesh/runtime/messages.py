@@ -108,6 +108,7 @@ class CallExtra(NamedTuple):
         is_kept: the call is an attempt of a durable call or message, so it is retried if the host is lost.
         guard: the deduplication data of a durable call or message whose target has an opaque state.
         work: the stored work that the call is part of.
+        is_paced: the call is a plain message of a large topic, and may wait in the `Pacer` of the node that runs it.
     """
 
     metadata: dict[str, str]
@@ -118,6 +119,7 @@ class CallExtra(NamedTuple):
     is_kept: bool = False
     guard: TaskGuard | None = None
     work: WorkTag = NO_WORK
+    is_paced: bool = False
 
 
 class Call(NamedTuple):

@@ -252,6 +252,10 @@ class Runtime:
         """Returns the templates whose expiry a host without the ttl has recently stopped."""
         return self._expiry.stopped.recent()
 
+    def overflowed_messages(self) -> int:
+        """Returns how many plain messages have recently found this node's backlog full."""
+        return self._workflows.fan_out.recent_overflows()
+
     def unreadable_work(self) -> list[Unreadable]:
         """Returns an example for each action whose queued work waits because a local host cannot read it."""
         return self._kernel.unreadable.recent(self._kernel.now_ns)
@@ -445,6 +449,10 @@ class Runtime:
                 subscriptions += self._channels.spawned(instance._replace(parent=template))
         return subscriptions
 
+    def drop_plain_messages(self, actor: ActorAddress) -> None:
+        """Drops the plain messages that wait here for an actor. The updates that delete it would start them."""
+        self._router.pacer.drop_messages(actor, self._kernel.now_ns)
+
     def forget(self, actor: ActorAddress) -> bool:
         """Deletes an actor's subscriptions, and the record of which template it was spawned from. Its state stays.
 
@@ -503,12 +511,12 @@ class Runtime:
         if self._router.is_draining:
             raise ShuttingDown
         if self._subscribers.add(subscriber, topic):
-            self._kernel.emit(OffersChanged())
+            self._kernel.has_topic_changes = True
 
     def unsubscribe(self, subscriber: CallerId) -> None:
         """Ends a client's subscription."""
         if self._subscribers.remove(subscriber):
-            self._kernel.emit(OffersChanged())
+            self._kernel.has_topic_changes = True
 
     def publish(self, topic: Topic, message: ChannelMessage) -> None:
         """Publishes a message from the node itself to the subscribed clients on all nodes."""
@@ -644,6 +652,7 @@ class Runtime:
 
         `ceded` has the actors that this node leaves to them; see `Placement`.
         """
+        self._kernel.has_host_changes = False
         self._kernel.placement.ceded = ceded
         self._subscribers.remote_offers_changed(topics)
         self._remote_offers.replace(offers)
@@ -652,6 +661,15 @@ class Runtime:
             self._conflicts.report(actor, message)
         self.liveness.links_changed()
         self._placement_changed()
+
+    @property
+    def has_host_changes(self) -> bool:
+        """Whether a local host has changed since `remote_offers_changed`, even if the offers are the same."""
+        return self._kernel.has_host_changes
+
+    def remote_topics_changed(self, topics: Mapping[str, Sequence[Topic]]) -> None:
+        """Replaces only the topics that the other live nodes' clients subscribe to, which moves no actor."""
+        self._subscribers.remote_offers_changed(topics)
 
     def remote_changed(self, system: str, problem: str) -> None:
         """Records why this node has no connection to a remote system; an empty `problem` means that it has one."""
@@ -675,6 +693,7 @@ class Runtime:
         self._channels.names_changed()
         self._channels.offers_changed()
         self._lifecycle.owners_changed()
+        self._router.pacer.owners_changed()
         self._scheduler.owners_changed()
         self.jobs.owners_changed()
 
@@ -902,6 +921,7 @@ class Runtime:
     def end_drain(self) -> None:
         """Records that the node no longer waits for calls in flight, because they have ended or took too long."""
         self._has_drain_ended = True
+        self._router.pacer.abandon()
 
     def depart(self) -> None:
         """Records that this drained node begins to hand its state over, because it will not return."""
@@ -926,7 +946,9 @@ class Runtime:
     @property
     def is_drained(self) -> bool:
         """Whether the runtime is shutting down, has collected all replies for sending, and awaits no peer."""
-        return self._router.is_draining and not self._replies.are_awaited and self._requests.is_idle
+        if not self._router.is_draining or self._router.pacer.message_count:
+            return False
+        return not self._replies.are_awaited and self._requests.is_idle
 
     # --- steps of the engine's loop
 
@@ -951,6 +973,8 @@ class Runtime:
         self._submissions.settle()
         self.jobs.settle()
         self._kernel.crashes.cleared.clear()
+        if self._router.pacer.waiting:
+            self._router.pacer.settle()
         # A call that the scheduler or the jobs have just started may have ended at once. Run `_workflows` again to
         # handle its reply, which `take_outgoing` would otherwise drop.
         self._workflows.run(now_ns=self._kernel.now_ns)
@@ -987,9 +1011,8 @@ class Runtime:
 
         Unlike `next_deadline_ns`, it leaves out periodic checks, so that the test kit can skip idle days.
         """
-        timeout_ns = min(
-            self._turns.deadlines.next_ns(), self._requests.next_ns() or NEVER_NS, self._expiry.next_ns() or NEVER_NS
-        )
+        expiry_ns = self._expiry.next_work_ns() or NEVER_NS
+        timeout_ns = min(self._turns.deadlines.next_ns(), self._requests.next_ns() or NEVER_NS, expiry_ns)
         return min(self._scheduler.next_work_ns(), self.jobs.next_work_ns(), timeout_ns, self.turnless.due_ns)
 
     def take_outgoing(self) -> Outgoing:
@@ -1014,6 +1037,9 @@ class Runtime:
         return callers
 
     def take_events(self) -> list[Event]:
-        """Removes and returns the queued events, in order."""
+        """Removes and returns the queued events, in order. One `OffersChanged` covers all changes of topics."""
         events, self._kernel.events = self._kernel.events, []
+        if self._kernel.has_topic_changes:
+            self._kernel.has_topic_changes = False
+            events.append(OffersChanged())
         return events

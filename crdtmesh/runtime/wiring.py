@@ -281,6 +281,8 @@ class Parts:
                 Need.DELETED: (self.expiry.deleted,),
                 Need.END: (self.expiry.deletion_confirmed,),
                 Need.FOLD: (self.lifecycle.activate_to_fold,),
+                Need.EXPEDITE: (self.router.pacer.expedite,),
+                Need.UNSUBSCRIBED: (self.router.pacer.drop_messages,),
                 Need.ACTIVATED: (self.scheduler.activated, self.channels.activated),
             }
         )
@@ -293,6 +295,7 @@ class Parts:
                 TimedTask.PASSIVATE: (self.lifecycle.passivate, self.lifecycle.next_idle_ns),
                 TimedTask.DECIDE: (self.in_doubt_writes.tick, self.in_doubt_writes.next_ns),
                 TimedTask.SCHEDULE: (self.scheduler.tick, self.scheduler.next_ns),
+                TimedTask.PACE: (self.router.pacer.tick, lambda: None),
                 TimedTask.JOBS: (self.jobs.tick, self.jobs.next_ns),
                 TimedTask.PUBLISH: (self.publishing.tick, self.publishing.next_ns),
                 TimedTask.RIGHTS: (self.rights.tick, self.rights.next_ns),

@@ -40,7 +40,7 @@ def broadcast_before_the_effects(patch: Patch) -> None:
     def run(self: WorkflowRunner, turn: Turn, now_ns: int) -> None:
         assert turn.workflow is not None
         if turn.workflow.broadcast is not None:
-            self.publish(turn.workflow.broadcast, turn.actor, now_ns=now_ns)
+            self._publish(turn.workflow.broadcast, turn, now_ns)
             turn.workflow = turn.workflow._replace(broadcast=None)
         original(self, turn, now_ns)
 

@@ -90,9 +90,12 @@ class Announcer:
         if key == NON_VOTERS_KEY or (key.system == MESH_SYSTEM and key.key.startswith(VOTERS_PREFIX)):
             self._update_gates()
         if is_entry_key(key):
-            self._read(key)
-            self._update_gates()
-            self._refresh()
+            has_same_actors = self._read(key)
+            if has_same_actors and not self._engine.runtime.has_host_changes:
+                self._engine.runtime.remote_topics_changed(self.announcements.topics())
+            else:
+                self._update_gates()
+                self._refresh()
             if key.key == self._node:
                 self._contradict()
 
@@ -177,9 +180,9 @@ class Announcer:
             self._contradictions += 1
             self.announce()
 
-    def _read(self, key: EntryKey) -> None:
+    def _read(self, key: EntryKey) -> bool:
         view = self._engine.replica.read(key)
-        self.announcements.set_entry(key.key, view.value() if view is not None else None)
+        return self.announcements.set_entry(key.key, view.value() if view is not None else None)
 
     def _standby(self) -> frozenset[ActorAddress] | None:
         """Returns this node's actors that a caught-up node hosts, or may host; None unless this node is fetching."""

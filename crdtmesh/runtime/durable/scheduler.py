@@ -8,6 +8,7 @@ The module is long because all these components share one timer, which each chan
 
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import Final
 
 from crdtmesh.common.call_metadata import CALL_ID_METADATA, STORE_METADATA
@@ -40,7 +41,7 @@ from crdtmesh.runtime.durable.shared_calls import SharedCalls
 from crdtmesh.runtime.durable.site_calls import SiteCalls
 from crdtmesh.runtime.durable.task import GENERATED_NOTE, ScheduledCall, Source, TaskList, due_time_of
 from crdtmesh.runtime.durable.timer_registry import TimerRegistry
-from crdtmesh.runtime.durable.timers import Timers
+from crdtmesh.runtime.durable.timers import Occurrence, Timers
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.liveness.liveness import Liveness
 from crdtmesh.runtime.messages import NOOP_URL, ONE_WAY_TIMEOUT_MS, CallExtra, CallFailure
@@ -50,6 +51,7 @@ from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TimedTask
 from crdtmesh.runtime.registry.records import Activation, Turn
 from crdtmesh.runtime.registry.remote_systems import backlog_refusal
+from crdtmesh.runtime.routing.pacer import SORTED_PER_PASS_MAX, Start
 from crdtmesh.runtime.routing.router import Router
 from crdtmesh.runtime.state.durable_calls import CANCEL_COMMAND, CallDetails, CallKind, stored_call
 from crdtmesh.runtime.turns.outbox_calls import OutboxCalls
@@ -134,6 +136,7 @@ class Scheduler:
         self.cancellation = Cancellation(kernel, self.schedules, self.index, self._dispatcher, shared)
         messages.limits.add_dead_letter = self.add_dead_letter
         self._timed = TimerRegistry(kernel.replica)
+        self._checked_hosting: dict[ActorAddress, frozenset[str]] = {}
         self._timers = Timers(kernel, router.owns, lambda: bool(router.routes.reachable))
         self.crons = CronSchedules(
             kernel,
@@ -183,6 +186,8 @@ class Scheduler:
             dead_letters=self.dead_letters,
             recurring=(self.crons, self._timers, self.projections),
         )
+        # Whether this loop iteration may have left timers to start, or has changed their due times.
+        self._has_timer_work = False
         self.due_ms = NEVER_NS
         kernel.lease.listeners.append(self._lease_changed)
         self._arm()
@@ -213,6 +218,7 @@ class Scheduler:
     def declared(self, definitions: Iterable[ActorDefinition]) -> None:
         """Registers the projections, history retention, cron schedules and timers that a new host's actors declare."""
         for definition in definitions:
+            self._checked_hosting.pop(definition.address, None)  # its timers may have changed
             self.projections.sources.declare(definition)
             self._retention.declare(definition)
             if definition.crons and not definition.has_instances:
@@ -225,13 +231,28 @@ class Scheduler:
 
     def owners_changed(self) -> None:
         """Handles a change in which nodes host which actors, which may give this node more work or less."""
-        self._timed.owners_changed()
+        if (hosting := self._timer_hosting()) != self._checked_hosting:
+            self._checked_hosting = hosting
+            self._timed.owners_changed()
         for actor in self._with_crons:
             self._timed.spawned(actor)
         self.projections.sources.owners_changed()
         self._messages.owners_changed()
         self._dispatcher.hosts_changed()
         self._arm()
+
+    def _timer_hosting(self) -> dict[ActorAddress, frozenset[str]]:
+        """Returns the actors and templates whose timers this node may run, each with the peers that host it too.
+
+        Other hosts, such as the readers of named subscriptions, move no timer, and must not cause a check of them all.
+        """
+        hosting: dict[ActorAddress, frozenset[str]] = {}
+        for offer in self._hosts.offers():
+            peers = self._instances.remote_offers.nodes(offer.address)
+            is_timed = offer.is_timed or offer.address in self._timed.declared
+            if is_timed and not self._kernel.placement.cedes(offer.address, peers):
+                hosting[offer.address] = frozenset(peers)
+        return hosting
 
     def has_stored_timers(self, actor: ActorAddress) -> bool:
         """Whether an actor's timers have a registration or start times, which `stop` removes."""
@@ -405,8 +426,10 @@ class Scheduler:
         for _ in range(min(TRANSFERRED_PER_TICK, len(self._transferred))):
             self._call_changed(self._transferred.pop())
         self._dispatcher.is_paused = bool(self._transferred)
-        for actor, action in self._timers.due(now_ns=now_ns):
-            self._fire_timer(actor, action)
+        occurrences = self._timers.take_due(SORTED_PER_PASS_MAX, now_ns=now_ns)
+        for occurrence in occurrences:
+            self._router.pacer.add(occurrence.actor, Start(partial(self._start_timer, occurrence)))
+        self._has_timer_work = bool(occurrences) or self._timed.has_candidates
         for key in self.schedules.due(now_ns=now_ns, now_ms=self._kernel.agreed_ms):
             self._due(key)
         self.projections.scans.tick(now_ns=now_ns)
@@ -420,7 +443,8 @@ class Scheduler:
     def settle(self) -> None:
         """Ends a loop iteration: removes completed calls and messages in batches, and starts further work."""
         self.projections.settle()
-        if self._dispatcher.settle():
+        if self._dispatcher.settle() or self._has_timer_work:
+            self._has_timer_work = False
             self._arm()
 
     def next_ns(self) -> int | None:
@@ -531,6 +555,18 @@ class Scheduler:
         self._timed.recheck(actor)
         self._arm()
         return True
+
+    def _start_timer(self, occurrence: Occurrence, actor: ActorAddress) -> Turn | None:
+        """Runs an occurrence that the pacer has released. Returns the turn of the timer's call in flight, if any."""
+        if self._router.is_draining:
+            return None
+        self._has_timer_work = True
+        action = self._timers.begin(occurrence, now_ns=self._kernel.now_ns)
+        if action is None:
+            return None
+        self._fire_timer(actor, action)
+        number = self._timer_calls.get(actor, {}).get(action)
+        return None if number is None else self._workflows.turn_of(number)
 
     def _fire_timer(self, actor: ActorAddress, action: str) -> None:
         before = self._timer_calls.get(actor, {}).get(action)

@@ -5,7 +5,7 @@ actor's owner runs its timers. If another node becomes the owner, because a node
 starts the timers. Each node checks the registered actors in small batches, because there may be 100,000 instances.
 """
 
-from collections import deque
+from collections import OrderedDict, deque
 from collections.abc import Iterator
 from typing import Final
 
@@ -14,29 +14,36 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
-from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.address import ActorAddress, declared_as
 from crdtmesh.runtime.definition import MESH_SYSTEM
 from crdtmesh.runtime.registry.instances import REGISTRATION_TYPE, registration_key
 
 _SEPARATOR: Final = "\x1f"
 
-# The most actors whose owner is checked in one loop iteration. A check costs one hash of about 1 µs for each node that
-# hosts the actor.
-SLICE: Final = 1_000
+# The most actors whose owner is checked in one loop iteration. Starting an actor's timers takes about 0.2 ms.
+SLICE: Final = 128
 
 
 class TimerRegistry:
-    """The actors whose timers run, as far as this node knows."""
+    """The actors whose timers run, as far as this node knows.
+
+    Attributes:
+        declared: the named actors and the templates that have been among them since this node started.
+    """
 
     def __init__(self, replica: Replica) -> None:
         self._replica = replica
         # A dict is used as an ordered set.
         self._known: dict[ActorAddress, None] = {}
+        self.declared: set[ActorAddress] = set()
+        # Single candidates, such as new instances, come before the scan of all actors.
         self._candidates: deque[ActorAddress] = deque()
+        self._scan: OrderedDict[ActorAddress, None] = OrderedDict()
         # The newly spawned instances among the candidates. They are checked although they are not in `_known` yet.
         self._spawned: dict[ActorAddress, None] = {}
         for key in sorted(replica.keys(MESH_SYSTEM, TIMED_PREFIX, REGISTRATION_TYPE)):
             self.changed(key)
+        self._candidates.clear()  # the host that declares them starts a scan
 
     def __contains__(self, actor: ActorAddress) -> bool:
         return actor in self._known
@@ -72,6 +79,7 @@ class TimerRegistry:
             return actor
         if actor not in self._known:
             self._known[actor] = None
+            self.declared.add(declared_as(actor))
             if actor not in self._spawned:
                 self._candidates.append(actor)
         return None
@@ -86,14 +94,17 @@ class TimerRegistry:
         self._candidates.append(actor)
 
     def owners_changed(self) -> None:
-        """Queues all actors with timers for `take_candidates`, because their owners may have changed."""
-        self._candidates = deque({**self._known, **self._spawned})
+        """Queues all actors with timers for `take_candidates`, because their owners may have changed.
+
+        An unfinished scan continues where it is, so that frequent changes starve no actor.
+        """
+        self._scan.update(self._known)
 
     def take_candidates(self) -> Iterator[ActorAddress]:
         """Dequeues and yields up to `SLICE` actors whose timers this node may have to start."""
         candidates = self._candidates
-        for _ in range(min(SLICE, len(candidates))):
-            actor = candidates.popleft()
+        for _ in range(min(SLICE, len(candidates) + len(self._scan))):
+            actor = candidates.popleft() if candidates else self._scan.popitem(last=False)[0]
             if actor in self._spawned or actor in self._known:  # otherwise it was stopped while it was queued
                 self._spawned.pop(actor, None)
                 yield actor
@@ -101,7 +112,7 @@ class TimerRegistry:
     @property
     def has_candidates(self) -> bool:
         """Whether any actors wait for a check of whether this node must start their timers."""
-        return bool(self._candidates)
+        return bool(self._candidates or self._scan)
 
 
 def registered_actor(key: EntryKey) -> ActorAddress | None:

@@ -46,6 +46,15 @@ class DueTimer(NamedTuple):
     action: str
 
 
+class Occurrence(NamedTuple):
+    """A due time of an actor's timer, which is identified by its position and by the epoch of the actor's timers."""
+
+    due_ns: int
+    position: int
+    actor: ActorAddress
+    epoch: int
+
+
 class Timers:
     """The timers of one node.
 
@@ -63,12 +72,14 @@ class Timers:
         # `_armed` has each actor's running timers as (action, period), and an epoch that changes whenever they are
         # restarted. An item of the heap `_due` with an older epoch is ignored. `_outdated` counts such items.
         self._armed: dict[ActorAddress, tuple[tuple[tuple[str, int], ...], int]] = {}
-        self._due: list[tuple[int, int, ActorAddress, int]] = []
+        self._due: list[Occurrence] = []
+        # The occurrences between `take_due` and `begin`.
+        self._taken: set[Occurrence] = set()
         self._epoch = self._outdated = 0
 
     def __iter__(self) -> Iterator[tuple[ActorAddress, str, int, int]]:
         """Yields each timer: its actor and action, its period in milliseconds, and when it is due next."""
-        for due_ns, index, address, epoch in sorted(self._due):
+        for due_ns, index, address, epoch in sorted([*self._due, *self._taken]):
             timers, current = self._armed.get(address, ((), -1))
             if epoch == current:
                 yield address, *timers[index], due_ns
@@ -98,7 +109,7 @@ class Timers:
             if is_missed:
                 self._missed.add(DueTimer(address, action))
                 delay_ms = _ANNOUNCEMENT_WAIT_MS if self._has_peers() else 0
-            heappush(self._due, (now_ns + delay_ms * MS_NS, index, address, epoch))
+            heappush(self._due, Occurrence(now_ns + delay_ms * MS_NS, index, address, epoch))
 
     def stop(self, actor: ActorAddress) -> None:
         """Ends the timers of an actor on this node. Amortised complexity: O(its timers)."""
@@ -107,7 +118,7 @@ class Timers:
             self._outdated += len(armed[0])
             self._missed -= {DueTimer(actor, action) for action, _ in armed[0]}
         if 2 * self._outdated > len(self._due):
-            self._due = [item for item in self._due if item[2] in self._armed and self._armed[item[2]][1] == item[3]]
+            self._due = [item for item in self._due if self._is_current(item)]
             self._outdated = 0
             heapify(self._due)
 
@@ -120,33 +131,45 @@ class Timers:
         if self.has_starts(actor):
             self._store(actor, {})
 
-    def due(self, *, now_ns: int) -> list[DueTimer]:
-        """Returns the timers that are due, each once however late it is, and schedules their next occurrences.
+    def take_due(self, most: int, *, now_ns: int) -> list[Occurrence]:
+        """Removes and returns up to `most` due occurrences. Each timer then rests until `begin` gets its occurrence."""
+        found: list[Occurrence] = []
+        while self._due and self._due[0].due_ns <= now_ns and len(found) < most:
+            occurrence = heappop(self._due)
+            if self._is_current(occurrence):
+                found.append(occurrence)
+            else:
+                self._outdated -= 1
+        self._taken.update(found)
+        return found
+
+    def _is_current(self, occurrence: Occurrence) -> bool:
+        armed = self._armed.get(occurrence.actor)
+        return armed is not None and armed[1] == occurrence.epoch
+
+    def begin(self, occurrence: Occurrence, *, now_ns: int) -> str | None:
+        """Schedules a timer's next occurrence, and returns the action to call now, once however late it is; or None.
 
         For timers with long enough periods, also stores the time of this run, so that a missed run is detected after a
-        restart. Complexity: O(log timers) for each due timer.
+        restart. An occurrence that still waits is therefore not lost with its node. Complexity: O(log timers).
         """
-        found = []
-        while self._due and self._due[0][0] <= now_ns:
-            due_ns, index, address, epoch = heappop(self._due)
-            armed = self._armed.get(address)
-            if armed is None or armed[1] != epoch:
-                self._outdated -= 1
-                continue
-            action, period_ms = armed[0][index]
-            timer = DueTimer(address, action)
-            is_checked = period_ms >= LONG_MS_MIN or timer in self._missed
-            if is_checked and (delay_ms := self._remaining_ms(address, action, period_ms)):
-                heappush(self._due, (now_ns + delay_ms * MS_NS, index, address, epoch))
-                continue
-            if _stores_occurrences(address, period_ms) and self._owns(address):
-                self._store(address, {**self._starts(address), action: self._kernel.agreed_ms})
-            period_ns = period_ms * MS_NS
-            missed = (now_ns - due_ns) // period_ns
-            heappush(self._due, (due_ns + (missed + 1) * period_ns, index, address, epoch))
-            self._missed.discard(timer)
-            found.append(timer)
-        return found
+        self._taken.discard(occurrence)
+        if not self._is_current(occurrence):
+            return None
+        due_ns, position, address, _ = occurrence
+        action, period_ms = self._armed[address][0][position]
+        timer = DueTimer(address, action)
+        is_checked = period_ms >= LONG_MS_MIN or timer in self._missed
+        if is_checked and (delay_ms := self._remaining_ms(address, action, period_ms)):
+            heappush(self._due, occurrence._replace(due_ns=now_ns + delay_ms * MS_NS))
+            return None
+        if _stores_occurrences(address, period_ms) and self._owns(address):
+            self._store(address, {**self._starts(address), action: self._kernel.agreed_ms})
+        period_ns = period_ms * MS_NS
+        missed = (now_ns - due_ns) // period_ns
+        heappush(self._due, occurrence._replace(due_ns=due_ns + (missed + 1) * period_ns))
+        self._missed.discard(timer)
+        return action
 
     def next_ns(self) -> int | None:
         """Returns when the next timer is due; may be early."""

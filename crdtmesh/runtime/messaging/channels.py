@@ -14,7 +14,7 @@ old backlog to the new action. Actions that were declared together for one topic
 sibling has its own copy of every message, so the backlog of a removed action is never directed to a sibling.
 """
 
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
 from itertools import permutations
 from typing import Final, TypeAlias
@@ -75,6 +75,7 @@ class Channels:
         # in a partition too, so they get durable messages until their node withdraws the offer.
         self._announced: dict[ActorAddress, tuple[Channel, ...]] = {}
         self._groups: dict[Topic, list[Group]] = {}
+        self._subscribers: dict[Topic, list[Group]] = {}
         self._groups_version = 0
         # Actors whose stored subscriptions may differ from their local definition, and so must be reconciled. The value
         # is True if a host has just declared that definition.
@@ -82,25 +83,33 @@ class Channels:
 
     # --- lookups
 
-    def subscribers(self, system: str, topic: str) -> Iterator[tuple[ActorAddress, str]]:
-        """Yields the actors that get a non-durable message, each with its action. Complexity: O(subscribers)."""
-        for actor, actions in self._offers_of(Topic(system, topic)).items():
-            for action in actions:
-                yield actor, action
-        for actor, action in self._instances_of(Topic(system, topic)):
-            yield actor, self.current_action(Group(actor, action or DEFAULT_ACTION))
-        if self._instances.subscribing:
-            for actor, action in self._provisional_groups(system, topic):
-                yield actor, action
+    def subscribers(self, system: str, topic: str) -> list[Group]:
+        """Returns the actors that get a non-durable message, each with its action. Do not change the list."""
+        self._drop_outdated()
+        key = Topic(system, topic)
+        found = self._subscribers.get(key)
+        if found is None:
+            found = self._subscribers[key] = self._subscribers_of(key)
+        return found + self._provisional_groups(system, topic) if self._instances.subscribing else found
+
+    def _subscribers_of(self, topic: Topic) -> list[Group]:
+        found = [Group(actor, action) for actor, actions in self._offers_of(topic).items() for action in actions]
+        for actor, action in self._instances_of(topic):
+            found.append(Group(actor, self.current_action(Group(actor, action or DEFAULT_ACTION))))
+        return found
+
+    def _drop_outdated(self) -> None:
+        """Empties the caches of the topics if a stored subscription has changed, or if they are full."""
+        version = self.durable.version + self._of_instances.version + self._former.version
+        if version != self._groups_version or len(self._groups) + len(self._subscribers) >= _CACHED_TOPICS_MAX:
+            self._groups, self._subscribers, self._groups_version = {}, {}, version
 
     def groups(self, system: str, topic: str, action: str = "") -> list[Group]:
         """Returns the subscribers (consumer groups) that each get a copy of a durable message on this topic.
 
         If the publisher has named an `action`, it replaces each subscriber's own action.
         """
-        version = self.durable.version + self._of_instances.version + self._former.version
-        if version != self._groups_version or len(self._groups) >= _CACHED_TOPICS_MAX:
-            self._groups, self._groups_version = {}, version
+        self._drop_outdated()
         found = self._groups.get(Topic(system, topic))
         if found is None:
             found = self._groups[Topic(system, topic)] = self._groups_of(Topic(system, topic))
@@ -218,7 +227,7 @@ class Channels:
 
     def names_changed(self) -> None:
         """Drops the cached subscribers of all topics, because the actors hosted here or on other nodes have changed."""
-        self._offered, self._groups = None, {}
+        self._offered, self._groups, self._subscribers = None, {}, {}
         offers = self._remote_offers
         for actor in list(self._announced):
             if offers.nodes(actor) or not offers.ever_offered(actor):

@@ -13,9 +13,11 @@ from crdtmesh.common.call_metadata import trace_context
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.events import OneWayCallFailed
 from crdtmesh.runtime.messages import ONE_WAY_TIMEOUT_MS, CallExtra, CallFailure, ChannelMessage
-from crdtmesh.runtime.messaging.channels import DEFAULT_ACTION, Channels
+from crdtmesh.runtime.messaging.channels import Channels
+from crdtmesh.runtime.messaging.fan_out import FanOut
 from crdtmesh.runtime.messaging.route_runner import RouteRunner
 from crdtmesh.runtime.messaging.subscribers import Subscribers, Topic
 from crdtmesh.runtime.registry.kernel import Kernel
@@ -52,7 +54,7 @@ class WorkflowRunner:
         self._replies = replies
         self._requests = requests
         self._router = router
-        self._channels = channels
+        self.fan_out = FanOut(kernel, channels, router.pacer, self._call_subscriber)
         self._caller = Caller(None, None)
         self._last = 0
         self._done: dict[int, Done] = {}
@@ -169,33 +171,41 @@ class WorkflowRunner:
                 now_ns=now_ns,
                 timeout_ms=ONE_WAY_TIMEOUT_MS,
             )
-        if workflow.broadcast is not None:
-            self.publish(workflow.broadcast, turn.actor, now_ns=now_ns, trace=trace_context(turn.metadata))
-        if workflow.repeats_route:
+        refusal = None if workflow.broadcast is None else self._publish(workflow.broadcast, turn, now_ns)
+        if refusal is not None:
+            self._replies.fail(turn, ErrorCode.MAILBOX_FULL, Outcome.NOT_APPLIED, refusal)
+        elif workflow.repeats_route:
             self._routes.repeat(turn, now_ns)
         elif workflow.route is not None:
             self._routes.start(turn, workflow.route, now_ns)
         else:
             self._replies.reply(turn, turn.type_url, turn.payload)
 
-    def publish(
-        self, broadcast: Broadcast, source: ActorAddress, *, now_ns: int, trace: dict[str, str] | None = None
-    ) -> None:
-        """Sends a message to the subscribers of its topic. Complexity: O(subscribers).
+    def _publish(self, broadcast: Broadcast, turn: Turn, now_ns: int) -> str | None:
+        """Sends a turn's message to the subscribers of its topic. Complexity: O(subscribers).
 
         A durable message has already been stored for its consumer groups, so here it goes only to the clients that
         listen without a durable subscription.
+
+        Returns:
+            Why a client's message is refused, or None. An actor's turn has committed, and cannot be refused.
         """
+        source = turn.actor
         publisher = source if source.name else None
-        extra = CallExtra(trace or {}, publisher)
-        type_url, payload = broadcast.type_url, broadcast.payload
-        for actor, own in (
-            () if broadcast.is_kept else list(self._channels.subscribers(source.system, broadcast.channel))
-        ):
-            action = broadcast.action or own or DEFAULT_ACTION
-            self.call(actor, action, type_url, payload, extra, now_ns=now_ns, timeout_ms=ONE_WAY_TIMEOUT_MS)
-        message = ChannelMessage(type_url, payload, publisher)
+        if not broadcast.is_kept:
+            overflow = self.fan_out.send(source.system, broadcast, CallExtra(trace_context(turn.metadata), publisher))
+            if overflow is not None and publisher is None:
+                return overflow
+        message = ChannelMessage(broadcast.type_url, broadcast.payload, publisher)
         self.send_to_subscribers(Topic(source.system, broadcast.channel), message, now_ns=now_ns)
+        return None
+
+    def _call_subscriber(self, message: Broadcast, extra: CallExtra, action: str, actor: ActorAddress) -> Turn | None:
+        now_ns, timeout_ms = self._kernel.now_ns, ONE_WAY_TIMEOUT_MS
+        number = self.call(
+            actor, action, message.type_url, message.payload, extra, now_ns=now_ns, timeout_ms=timeout_ms
+        )
+        return self.turn_of(number)
 
     def send_to_subscribers(self, topic: Topic, message: ChannelMessage, *, now_ns: int) -> None:
         """Sends a message to the subscribed clients on all nodes. Complexity: O(subscribers)."""

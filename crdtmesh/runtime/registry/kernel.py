@@ -14,7 +14,7 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
 from crdtmesh.runtime.abilities import Ability, FeatureGate
 from crdtmesh.runtime.address import ActorAddress, state_key
-from crdtmesh.runtime.events import Event
+from crdtmesh.runtime.events import Event, OffersChanged
 from crdtmesh.runtime.messages import StatusCodec
 from crdtmesh.runtime.options import RuntimeOptions
 from crdtmesh.runtime.registry.crash_blame import CrashBlame
@@ -64,6 +64,10 @@ class Need(enum.Enum):
     """End an instance, because a majority has confirmed its deletion. Takes the `Activation`."""
     FOLD = enum.auto()
     """Activate an actor if its host must replay its expired history events. Takes the actor's address."""
+    EXPEDITE = enum.auto()
+    """Start an actor's waiting plain messages, because durable work for it follows. Takes the actor's address."""
+    UNSUBSCRIBED = enum.auto()
+    """Drop an instance's waiting plain messages, because its last subscription has ended. Takes its address."""
     ACTIVATED = enum.auto()
     """Start the timers and subscriptions of an actor that has just been activated. Takes its definition."""
 
@@ -81,6 +85,8 @@ class Kernel:
         live: the turns that have not ended, by number.
         timers: the timers of all components. The deadlines of turns are tracked separately.
         events: the events for the node's engine, in order.
+        has_host_changes: see `Runtime.has_host_changes`.
+        has_topic_changes: the topics of this node's clients have changed since the events were last taken.
         callbacks: the callbacks for each `Need`, in the order in which they are called.
         awaited_rights: the bounded counters whose rights this node has yet to reclaim after a restart. *Rights* are a
             node's share of a counter.
@@ -113,6 +119,8 @@ class Kernel:
         self.live: Final[dict[int, Turn]] = {}
         self.timers: Final[Timers[TimedTask]] = Timers()
         self.events: list[Event] = []
+        self.has_host_changes = False
+        self.has_topic_changes = False
         self.callbacks: Final[dict[Need, tuple[Callable[[Any, int], None], ...]]] = {}
         self.awaited_rights: frozenset[EntryKey] = frozenset()
         self.view_tables: dict[ActorAddress, ViewTable] = {}
@@ -167,6 +175,8 @@ class Kernel:
     def emit(self, event: Event) -> None:
         """Queues an event for the node's engine, which collects it with `Runtime.take_events`."""
         self.events.append(event)
+        if isinstance(event, OffersChanged):
+            self.has_host_changes = True
 
     def delegate(self, need: Need, subject: Any, now_ns: int) -> None:
         """Calls the callbacks that are registered for `need`, in order, and passes `subject` to each."""

@@ -103,6 +103,8 @@ class TimedTask(enum.IntEnum):
     """Asks a majority again about writes whose outcome is still unknown (`turns.in_doubt_writes`)."""
     SCHEDULE = enum.auto()
     """Starts the timer calls and delayed calls that are due."""
+    PACE = enum.auto()
+    """Starts some of the timer calls and plain messages that wait (`routing.pacer`)."""
     JOBS = enum.auto()
     """Does the bookkeeping for jobs that is due, such as storing their progress."""
     PUBLISH = enum.auto()

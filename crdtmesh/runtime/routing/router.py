@@ -9,6 +9,7 @@ running it, because that peer has no host for the actor or is shutting down.
 """
 
 from collections.abc import Iterable
+from functools import partial
 from typing import Final
 
 from crdtmesh.common.call_metadata import (
@@ -47,6 +48,7 @@ from crdtmesh.runtime.registry.placement import Site
 from crdtmesh.runtime.registry.records import Activation, Caller, CallTuple, Host, Turn
 from crdtmesh.runtime.routing.cancellation import CallCancellation
 from crdtmesh.runtime.routing.lifecycle import Lifecycle
+from crdtmesh.runtime.routing.pacer import Pacer, Start
 from crdtmesh.runtime.routing.peers import PeerCalls, store_refusal_code
 from crdtmesh.runtime.routing.remote_calls import RemoteCalls
 from crdtmesh.runtime.routing.state_edits import for_hosts
@@ -73,6 +75,7 @@ class Router:
     Attributes:
         validator: checks the actor and action of a call.
         remote_calls: the calls for systems in other meshes.
+        pacer: holds back the calls that the node makes to many actors at once.
         cancellation: times out and cancels calls.
         is_draining: the node is shutting down, and admits only its own calls.
         store_refusal, is_aside: see `Runtime.store_changed`.
@@ -107,6 +110,7 @@ class Router:
         self._deadlines = turns.deadlines
         self._numbers = turns.numbers
         self._lifecycle = lifecycle
+        self.pacer = Pacer(kernel, replies, instances, routes, lifecycle.activations)
         self.validator = Validator(kernel, replies, turns.state_access, instances)
         self.remote_calls = RemoteCalls(kernel, replies, routes, self._unplaced, turns.deadlines)
         self.cancellation = CallCancellation(
@@ -131,6 +135,9 @@ class Router:
         for call in calls:
             turn = self.admit(caller, call, now_ns=now_ns)
             if turn is None:
+                continue
+            if caller.peer is not None and _is_paced(turn):
+                self._pace(turn)
                 continue
             activation = activations.get(turn.actor)
             # A concurrent actor is active on any node and host, so each of its calls is placed.
@@ -178,6 +185,8 @@ class Router:
         if extra is not None and caller.peer is not None and DURABLE_TIMEOUT_BIT < timeout_ms < ONE_WAY_TIMEOUT_MS:
             timeout_ms -= DURABLE_TIMEOUT_BIT
             call = (call_id, actor, action, type_url, payload, timeout_ms, extra._replace(is_kept=True))
+        if self.pacer.waiting and (extra is None or not extra.is_paced):
+            self.pacer.release(actor)
         number = next(self._numbers)
         turn = Turn(number, caller, call, self._deadline_ns(timeout_ms, now_ns))
         if timeout_ms == ONE_WAY_TIMEOUT_MS:
@@ -264,6 +273,9 @@ class Router:
             return False
         if len(self._live) + len(self._turnless.waiting) >= self._options.calls_max:
             return False
+        paced = self.pacer.waiting
+        if paced and (update.others or address_of(update.key.system, update.key.key) in paced):
+            return False  # it must not pass a waiting message
         return self._turnless.apply(caller, number, update, self._deadline_ns(update.timeout_ms, now_ns))
 
     def take_update(
@@ -274,6 +286,8 @@ class Router:
         `outbox_calls` are written atomically with a linearizable register's new value.
         """
         address = address_of(update.key.system, update.key.key)
+        for other, _ in update.others if self.pacer.waiting else ():
+            self.pacer.release(address_of(other.system, other.key))
         turn = self.admit(caller, (number, address, "", "", b"", update.timeout_ms, None), now_ns=now_ns)
         if turn is not None:
             if update.others or update.key.type_name == OPAQUE_TYPE:
@@ -393,6 +407,16 @@ class Router:
                 self._place_nowhere(turn, place.peer, now_ns)
         else:
             self._place_here(turn, host, activation, now_ns)
+
+    def _pace(self, turn: Turn, *, is_repeat: bool = False) -> None:
+        """Lets the pacer place a large topic's message that comes from a peer, or has lost its target."""
+        start = Start(partial(self._place_paced, turn), turn=turn)
+        self.pacer.add(self._instances.canonical(turn.actor), start, is_repeat=is_repeat)
+
+    def _place_paced(self, turn: Turn, actor: ActorAddress) -> Turn:
+        if turn.phase is TurnPhase.QUEUED:  # otherwise it has timed out or was cancelled
+            self._place(turn, self._kernel.now_ns)
+        return turn
 
     def _place_remote(self, turn: Turn, now_ns: int) -> None:
         """Forwards a call to another mesh. A durable call is first stored in this mesh."""
@@ -583,11 +607,15 @@ class Router:
         turn.peer = None
         turn.run, turn.has_written, turn.stamp, turn.read_check_ns = None, False, NO_STAMP, 0
         turn.to_relay, turn.to_confirm = (), ()
+        if self.pacer.waiting and not _is_paced(turn):
+            self.pacer.release(turn.actor, before=turn)
         if not turn.is_wanted:
             turn.phase = TurnPhase.DONE
             self._live.pop(turn.number, None)
         elif turn.origin is Origin.TASK and not self._kernel.takes_tasks:
             self._turns.recall(turn)
+        elif _is_paced(turn):
+            self._pace(turn, is_repeat=True)
         elif turn.update is not None:
             self.place_update(turn, turn.update, now_ns=now_ns)
         else:
@@ -620,6 +648,10 @@ class Router:
 
 def _is_peers_task(turn: Turn) -> bool:
     return turn.origin is Origin.TASK and turn.caller is not None and turn.caller.peer is not None
+
+
+def _is_paced(turn: Turn) -> bool:
+    return turn.is_one_way and turn.extra is not None and turn.extra.is_paced
 
 
 def _is_refusal_silent(turn: Turn) -> bool:

@@ -1,5 +1,7 @@
 """Gives a call that arrives from a peer or a client its `WorkTag`, and puts the tag into a call for a peer."""
 
+from typing import Final
+
 from crdtmesh.common.call_metadata import FORCED_METADATA, RECEIPT_METADATA, WAITING_METADATA, WORK_METADATA
 from crdtmesh.common.nested_calls import JOB_TURN_PREFIX
 from crdtmesh.common.work_tags import NO_WORK, WorkTag, parse_tag
@@ -10,6 +12,10 @@ from crdtmesh.runtime.registry.records import Caller, Turn
 from crdtmesh.runtime.turns import event_writes, site_work
 from crdtmesh.runtime.turns.late_attempts import is_late
 
+# Stands for `CallExtra.is_paced` in place of a tag, which a plain message lacks. Versions 0.6.0 to 0.8.0 drop it as a
+# malformed tag, but they would pass a new key on to handlers and effects.
+_PACED: Final = "paced"
+
 
 def tagged(kernel: Kernel, caller: Caller, extra: CallExtra) -> CallExtra:
     """Returns the optional fields of a new call, with its tag. Only a peer may send a tag."""
@@ -18,7 +24,7 @@ def tagged(kernel: Kernel, caller: Caller, extra: CallExtra) -> CallExtra:
         metadata = dict(metadata)
         text = metadata.pop(WORK_METADATA)
         work = extra.work if caller.peer is None else _received(kernel, text)
-        extra = extra._replace(metadata=metadata, work=work)
+        extra = extra._replace(metadata=metadata, work=work, is_paced=caller.peer is not None and text == _PACED)
     if caller.id is None:
         return extra
     if FORCED_METADATA in metadata and RECEIPT_METADATA in metadata:
@@ -35,8 +41,10 @@ def tagged(kernel: Kernel, caller: Caller, extra: CallExtra) -> CallExtra:
 
 def for_peer(kernel: Kernel, extra: CallExtra | None) -> CallExtra | None:
     """Returns a call's optional fields as they are sent. Version 0.5.0 would pass a tag on to hosts and effects."""
-    if extra is None or extra.work == NO_WORK or not kernel.gate_0_6.is_open:
+    if extra is None or not kernel.gate_0_6.is_open:
         return extra
+    if extra.work == NO_WORK:
+        return extra._replace(metadata={**extra.metadata, WORK_METADATA: _PACED}) if extra.is_paced else extra
     work = extra.work
     if not kernel.gate_0_7.is_open:
         work = work._replace(due_ms=0)

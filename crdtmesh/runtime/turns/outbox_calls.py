@@ -33,7 +33,7 @@ from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import STATE_REPEATED, CallExtra, Operations, TurnEffects
 from crdtmesh.runtime.origins import without_route_id
 from crdtmesh.runtime.registry.instances import EXISTING_ONLY, Instances
-from crdtmesh.runtime.registry.kernel import Kernel
+from crdtmesh.runtime.registry.kernel import Kernel, Need
 from crdtmesh.runtime.registry.records import Turn
 from crdtmesh.runtime.registry.remote_systems import backlog_refusal
 from crdtmesh.runtime.state.durable_calls import (
@@ -295,6 +295,7 @@ class OutboxCalls:
             at_ms, metadata = now_ms, {**metadata, JOB_DUE_METADATA: str(at_ms)}
         aliases = self._instances.aliases
         actor = aliases.actor(actor)
+        self._kernel.delegate(Need.EXPEDITE, actor, self._kernel.now_ns)
         call = stored_call(
             actor, aliases.action(actor, effect.action), effect.type_url, effect.payload, metadata, extra.caller
         )

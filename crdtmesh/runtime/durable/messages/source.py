@@ -41,7 +41,7 @@ from crdtmesh.runtime.messaging.message_blocks import (
     time_ms,
 )
 from crdtmesh.runtime.registry.instances import Instances
-from crdtmesh.runtime.registry.kernel import Kernel
+from crdtmesh.runtime.registry.kernel import Kernel, Need
 from crdtmesh.runtime.registry.phases import TimedTask
 from crdtmesh.runtime.state.durable_calls import CallKind, DurableCall, call_name
 from crdtmesh.runtime.work_counts import Lag
@@ -143,6 +143,7 @@ class DurableMessages:
         tracestate = trace.get(TRACESTATE, "") if self._kernel.gate_0_6.is_open else ""
         packed = packed_trace(trace[TRACEPARENT], tracestate) if trace and self._kernel.gate_0_5.is_open else b""
         for group in self._channels.groups(source.system, broadcast.channel, broadcast.action):
+            self._kernel.delegate(Need.EXPEDITE, group.actor, self._kernel.now_ns)
             name = call_name(turn, -1, group.actor, group.action, payload)
             place = self._blocks.next_place(wall_ms=now_ms)
             message = Message(

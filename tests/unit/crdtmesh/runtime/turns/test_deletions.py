@@ -13,6 +13,7 @@ from crdtmesh.runtime.messages import CallExtra, TurnEffects
 from crdtmesh.runtime.registry.instances import registration_key
 from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.workflow import Invocation, Workflow
+from gossip.timers import NEVER_NS
 from tests.unit.crdtmesh.runtime.cluster import Cluster, answer
 from tests.unit.crdtmesh.runtime.durable.helpers import later, restart
 from tests.unit.crdtmesh.runtime.mesh import SYSTEM, TYPE_URL, Node, definition
@@ -249,6 +250,18 @@ def test_record_of_a_missing_voter_does_not_revive_a_deleted_instance(changes, a
     cluster.join("ab", "ac")
     run(cluster, 15)
     assert set() == leftovers(cluster)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("has_majority", [True, False])
+def test_tombstone_causes_no_work_while_a_voter_is_away(has_majority):
+    cluster = delete_without_a()
+    if not has_majority:
+        cluster.cut("bc")
+    run(cluster, 70)
+    for node in cluster.nodes["b"], cluster.nodes["c"]:
+        assert NEVER_NS == node.runtime.next_work_ns()
+    assert DEADLINE_PREFIX.partition("\x1f")[0] in leftovers(cluster)
 
 
 @pytest.mark.slow

@@ -1,0 +1,74 @@
+"""Clients that subscribe to topics and leave cause no check of the instances that have timers."""
+
+import asyncio
+from unittest.mock import patch
+
+import pytest
+
+from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.durable.timer_registry import SLICE, TimerRegistry
+from crdtmesh.runtime.events import OffersChanged
+from crdtmesh.runtime.messaging.subscribers import Topic
+from crdtmesh.runtime.routing.lifecycle import Lifecycle
+from crdtmesh.sdk import Context, System, timer
+from crdtmesh.testing import simulated
+from tests.unit.crdtmesh.runtime.mesh import SYSTEM, Node
+
+system = System(SYSTEM)
+
+
+@system.actor("device", unnamed=True, state=dict)
+class Device:
+    @timer(every=3_600)
+    def check(self, ctx: Context[dict]) -> None:
+        ctx.state["is_checked"] = True
+
+
+async def visit(cluster, **options):
+    messages = cluster.client("n1").subscribe(SYSTEM, "news", **options)
+    first = asyncio.ensure_future(anext(messages))
+    await asyncio.sleep(1)
+    await cluster.client("n2").publish(SYSTEM, "news", "welcome", keep=bool(options))
+    assert "welcome" == (await first).value
+    await messages.aclose()
+    await asyncio.sleep(1)
+
+
+@pytest.mark.slow
+@simulated(system, seeds=1)
+async def test_visit_rechecks_no_instance_at_any_node(cluster):
+    await cluster.client().invoke(SYSTEM, "first", "check", parent="device")
+    await asyncio.sleep(3)
+    with patch.object(TimerRegistry, "owners_changed") as timer_scan:
+        with patch.object(Lifecycle, "owners_changed") as activation_scan:
+            await visit(cluster)
+        await visit(cluster, name="reader")
+    assert 0 == timer_scan.call_count
+    assert 0 == activation_scan.call_count
+
+
+def test_subscriptions_of_one_pass_share_an_announcement():
+    runtime = Node().runtime
+    for subscriber in range(10):
+        runtime.subscribe(subscriber, Topic(SYSTEM, f"user-{subscriber}"))
+    assert [OffersChanged()] == runtime.take_events()
+    for subscriber in range(10):
+        runtime.unsubscribe(subscriber)
+    assert [OffersChanged()] == runtime.take_events()
+    assert [] == runtime.take_events()
+
+
+def test_scan_continues_after_another_change_and_takes_new_instances_first():
+    node = Node()
+    new, *known = [ActorAddress(SYSTEM, f"{number:04}", "device") for number in range(SLICE + 2)]
+    registry = TimerRegistry(node.replica)
+    for instance in known:
+        registry.remember(instance, wall_ms=node.wall_ms)
+    registry = TimerRegistry(node.replica)
+    registry.owners_changed()
+    assert known[:-1] == list(registry.take_candidates())
+
+    registry.spawned(new)
+    registry.owners_changed()
+
+    assert [new, known[-1], known[0]] == list(registry.take_candidates())[:3]
