@@ -6,6 +6,7 @@ A removal affects only what this node has. A state that is written at a majority
 from __future__ import annotations
 
 import asyncio
+from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from typing import Final
@@ -13,7 +14,7 @@ from typing import Final
 from crdtmesh.crdts import registry
 from crdtmesh.crdts.removals import removal_of
 from crdtmesh.edge.unary_calls import PendingCalls
-from crdtmesh.engine.catch_up import catch_up_with_majority
+from crdtmesh.engine.catch_up import catch_up_with_majority, catch_up_with_peers
 from crdtmesh.engine.engine import Engine
 from crdtmesh.engine.ports import CommitLost, LevelUnreached
 from crdtmesh.replication.errors import LimitExceeded, ReplicationError
@@ -39,6 +40,9 @@ _REMOVED_AT_ONCE: Final = 128
 # How many actors are deleted together, so that they share their commits and their round trips to the voters.
 _DELETED_AT_ONCE: Final = 64
 
+# A namesake's record takes one round trip. The limit keeps a slow peer from failing a deletion that needs no majority.
+_RECORD_TIMEOUT_S: Final = 1
+
 
 class Removal:
     """Deletes actors with all their stored data.
@@ -58,15 +62,31 @@ class Removal:
         """
         found: list[bool] = []
         for batch in self._batches(actors):
-            results = await asyncio.gather(*map(self._delete, batch))
-            for actor, first in zip(batch, results, strict=True):
+            results = await self._delete_together(batch)
+            for actor in batch:
+                first = results.get(actor)
                 # A node that is near a limit may lack the capacity for a batch, but not for one actor.
                 is_crowded = isinstance(first, CallFailure) and first.code is ErrorCode.LIMIT_REACHED
-                result = await self._delete(actor) if is_crowded else first
+                result = await self._delete(actor) if first is None or is_crowded else first
                 if isinstance(result, CallFailure):
                     return result._replace(message=f"actor {actor}: {result.message}")
                 found.append(result)
         return found
+
+    async def _delete_together(self, batch: list[ActorAddress]) -> dict[ActorAddress, bool | CallFailure]:
+        """Keeps `_DELETED_AT_ONCE` deletions in flight, and starts none after a failure. Returns their results."""
+        waiting = deque(batch)
+        results: dict[ActorAddress, bool | CallFailure] = {}
+
+        async def work() -> None:
+            while waiting:
+                actor = waiting.popleft()
+                results[actor] = await self._delete(actor)
+                if isinstance(results[actor], CallFailure):
+                    waiting.clear()
+
+        await asyncio.gather(*[work() for _ in range(min(len(batch), _DELETED_AT_ONCE))])
+        return results
 
     def _batches(self, actors: Sequence[ActorAddress]) -> Iterator[list[ActorAddress]]:
         """Splits a request into batches within which the order does not matter.
@@ -78,7 +98,7 @@ class Removal:
         follows_projection = False
         for actor in actors:
             is_projection = self._is_projection(self._engine.runtime.instances.canonical(actor))
-            if is_projection or follows_projection or actor.name in batch or len(batch) == _DELETED_AT_ONCE:
+            if is_projection or follows_projection or actor.name in batch:
                 yield list(batch.values())
                 batch = {}
             batch[actor.name] = actor
@@ -90,9 +110,10 @@ class Removal:
 
     async def _delete(self, named: ActorAddress) -> bool | CallFailure:
         actor = self._engine.runtime.instances.resolve(named)
-        self._engine.woken().drop_plain_messages(actor)
         if (failure := await self._fetch(actor)) is not None:
             return failure
+        await self._await_record(actor)
+        self._engine.woken().drop_plain_messages(actor)
         deleting = self._engine.runtime.instances.deleting
         deleting.add(actor)
         try:
@@ -138,6 +159,13 @@ class Removal:
             with suppress(LevelUnreached):
                 await catch_up_with_majority(engine, timeout_ns=LOAD_TIMEOUT_NS)
         return None
+
+    async def _await_record(self, actor: ActorAddress) -> None:
+        """Fetches the record that a namesake's creator may be writing, which would otherwise outlast the deletion."""
+        instances = self._engine.runtime.instances
+        if actor.parent and not instances.is_recorded(actor) and instances.has_losing_write(actor):
+            with suppress(TimeoutError):
+                await asyncio.wait_for(catch_up_with_peers(self._engine), _RECORD_TIMEOUT_S)
 
     async def reset_projection(self, actor: ActorAddress) -> CallFailure | None:
         """Deletes a projection's state, offsets, view rows and record of missed events.
