@@ -25,6 +25,7 @@ from crdtmesh.common.call_metadata import (
     SCOPE_METADATA,
 )
 from crdtmesh.common.levels import OPERATION_METADATA
+from crdtmesh.common.pacing import STARTS_PER_PASS_MAX
 from crdtmesh.common.work_tags import NO_WORK
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.outputs import EntryKey
@@ -70,8 +71,12 @@ CATCH_UP_PAUSE_NS: Final = 200_000_000
 SLICE: Final = 1_000
 """Bounds the work of starting tasks in one batch, so that the event loop is not blocked.
 
-Each task that is started counts as one, and so does each actor that is checked for due tasks. Each takes about 20 µs.
+Each task that is started counts as one, and takes about 20 µs.
 """
+
+# What an actor counts toward `SLICE` if it is checked for due tasks, and if it also gets some that may activate it.
+_CHECK_COST: Final = 4
+_START_COST: Final = SLICE // STARTS_PER_PASS_MAX
 
 SWEEP_NS: Final = 1_000_000_000
 SWEEP_MAX: Final = 256
@@ -417,7 +422,9 @@ class Dispatcher:
         budget = 0 if self.is_paused else SLICE
         while self._parking.has_ready and budget > 0 and self._in_flight < IN_FLIGHT_MAX:
             task_list = self._parking.next()
-            budget -= 1 + self._serve(task_list)
+            started = self._serve(task_list)
+            may_activate = started > 0 and task_list.actor.system not in self._remote.names
+            budget -= started + (_START_COST if may_activate else _CHECK_COST)
             self._remote_lanes.served(task_list)
 
     def _serve(self, task_list: TaskList) -> int:

@@ -118,6 +118,25 @@ def test_starts_of_one_pass_do_not_depend_on_the_number_of_instances(source):
 
 
 @pytest.mark.parametrize("count", [200, 2_000])
+def test_durable_messages_of_one_batch_do_not_depend_on_the_number_of_instances(count):
+    node, _ = alone(template(type_name="PNCounter"))
+    spawn(node, count)
+    node.advance(HOUR_MS)
+    publish(node, is_kept=True)
+    started = []
+    seal = node.runtime.seal
+
+    def count_starts():
+        before = node.runtime.active
+        seal()
+        started.append(node.runtime.active - before)
+
+    node.runtime.seal = count_starts
+    passes(node)
+    assert 0 < max(started) <= STARTS_PER_PASS_MAX
+
+
+@pytest.mark.parametrize("count", [200, 2_000])
 def test_expiry_of_one_pass_does_not_depend_on_the_number_of_instances(count):
     node, _ = alone(template(type_name="PNCounter", ttl_ms=60_000, channels=()))
     instances = spawn(node, count)
