@@ -128,13 +128,13 @@ def watches_exact(history: History, finals: Sequence[FinalState]) -> list[str]:
         final = by_name.get(watch.steps[-1][0]) if watch.steps else None
         if final is None or watch.is_over or problems:
             continue
-        skipped = () if watch.type_name else final.unlisted
         held = {
             key: value
             for key, value in final.values.items()
-            if key.key.startswith(watch.prefix) and watch.type_name in ("", key.type_name) and key not in skipped
+            if key.key.startswith(watch.prefix) and watch.type_name in ("", key.type_name)
         }
-        failures += [f"reader {watch.reader} of {final.node} {text}" for text in model.differences(held)]
+        differences = model.differences(held, is_typed=bool(watch.type_name))
+        failures += [f"reader {watch.reader} of {final.node} {text}" for text in differences]
     return failures
 
 

@@ -340,7 +340,6 @@ class FinalState:
         values: the values of all entries.
         applied: the events that the node has applied.
         queued_bytes: the bytes that are queued on its links.
-        unlisted: the maps of preempted writes, which a watch without a type skips.
     """
 
     node: str
@@ -348,7 +347,6 @@ class FinalState:
     values: Mapping[EntryKey, PlainValue]
     applied: Applied
     queued_bytes: int = 0
-    unlisted: frozenset[EntryKey] = frozenset()
 
 
 def holds(applied: Applied, event: EventRun) -> bool:

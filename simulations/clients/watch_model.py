@@ -13,6 +13,7 @@ from crdtmesh.replication.watch.differences import is_same
 from crdtmesh.sdk.client.watch import MapChange, SetChange, WatchEvent
 from crdtmesh.sdk.entries.read_values import JsonState, readable
 from crdtmesh.wire import values
+from simulations.checks.hidden_entries import may_be_hidden
 
 UNEQUAL_MAX: Final = 3
 
@@ -47,12 +48,13 @@ class WatchModel:
             return self._deleted(key, event)
         return self._changed(key, event)
 
-    def differences(self, entries: Mapping[EntryKey, PlainValue]) -> list[str]:
+    def differences(self, entries: Mapping[EntryKey, PlainValue], *, is_typed: bool = True) -> list[str]:
         """Returns the differences between the model and a node's entries, as messages."""
         theirs = {key: _kept(key, _as_read(key, value)) for key, value in entries.items()}
+        hidden = set() if is_typed else {key for key, value in entries.items() if may_be_hidden(key, value)}
         differing = [
             key
-            for key in sorted(theirs.keys() | self.entries.keys())
+            for key in sorted((theirs.keys() - hidden) | self.entries.keys())
             if (key in theirs) != (key in self.entries) or not is_same(theirs[key], self.entries[key])
         ]
         return [

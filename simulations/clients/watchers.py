@@ -183,12 +183,9 @@ class Reader:
         node = self._mesh.nodes.get(self._node)
         if node is None or not node.is_ready or not self._model.is_complete:
             return [f"reader {self._number} has no complete snapshot"]
-        skipped = () if self._type_name else node.unlisted_keys()
-        views = node.replica.entries(SYSTEM, self._prefix)
-        values = {view.key: view.value() for view in views if view.key not in skipped}
-        return [
-            f"reader {self._number} of {self._node} {text}" for text in self._model.differences(self.selected(values))
-        ]
+        values = {view.key: view.value() for view in node.replica.entries(SYSTEM, self._prefix)}
+        differences = self._model.differences(self.selected(values), is_typed=bool(self._type_name))
+        return [f"reader {self._number} of {self._node} {text}" for text in differences]
 
     def selected(self, values: Mapping[EntryKey, PlainValue]) -> Mapping[EntryKey, PlainValue]:
         """Returns the entries of the watched type."""

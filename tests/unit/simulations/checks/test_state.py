@@ -8,6 +8,7 @@ from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.replication.outputs import EntryKey, EventRun
 from crdtmesh.sdk.client.watch import SetChange, WatchEvent
 from crdtmesh.testing.cluster.world.scheduler import SECOND_NS
+from simulations.actors.actors import DIARY
 from simulations.checks import history as checkers
 from simulations.checks import state
 from simulations.clients.history import Call, FinalState, History, Outcome, Route, WatchRecord
@@ -214,9 +215,14 @@ def holding(*elements: str, node: str = "n1") -> list[FinalState]:
     return [final({LINES: elements} if elements else {}, node=node)]
 
 
-def test_watch_without_a_type_must_skip_only_the_unlisted_entries() -> None:
-    unlisted = [replace(each, unlisted=frozenset({LINES})) for each in holding("y")]
-    assert [] == state.watches_exact(watched(), unlisted)
+def test_watch_without_a_type_may_skip_only_preempted_writes() -> None:
+    def skipping(actor: str, value: PlainValue) -> list[str]:
+        return state.watches_exact(watched(), [final({EntryKey("shop", actor, "LWWMap"): {"01-aa": value}})])
+
+    sibling = ["json", b"{}", {}]
+    assert [] == skipping("ledger", sibling)
+    assert skipping(DIARY, sibling)
+    assert skipping("ledger", "a user's value")
     assert state.watches_exact(watched(), holding("y"))
 
 
