@@ -233,6 +233,8 @@ async def remove_member(removals: Removals, membership: Membership, name: str, *
     engine = removals.engine
     await spread(engine)
     engine.runtime.refuse_if_departing()
+    if engine.replica.voter_list().voters == (name,) and not is_forced:
+        removals.voters.caught_up(MESH_SYSTEM)  # this node registers, and then survives as one of two voters
     try:
         systems = removals.voters.replace(name) if is_forced else await removals.remove_lost(name)
     except LevelUnreached:
@@ -244,6 +246,9 @@ async def remove_member(removals: Removals, membership: Membership, name: str, *
         message = "the node is shutting down; repeat the removal at another node"
         raise Failed(ErrorCode.DRAINING, message, Outcome.UNKNOWN) from None
     if not membership.is_present(name):
+        is_known = name in engine.replica.bootstrap.unlisted or engine.replica.read(entry_key(name)) is not None
+        if is_known and not (systems or removals.voters.systems_of(name)):
+            removals.voters.enrol(name)  # expiry and new nodes wait for a peer that is on neither list
         _forget(removals, name)
     await engine.committed()
     return systems

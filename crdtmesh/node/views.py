@@ -114,14 +114,17 @@ def reached(engine: Engine, node: str) -> set[str]:
     return {name for name in engine.replica.voter_list().voters if name == node or engine.runtime.reaches(name)}
 
 
-def majority_view(replica: Replica, present: Collection[str]) -> MajorityStatus:
-    """Returns the voters and how many of them may fail. `present` are this node and the voters with a link."""
+def majority_view(replica: Replica, present: Collection[str], uncounted: Collection[str] = ()) -> MajorityStatus:
+    """Returns the voters and how many of them may fail.
+
+    `present` are this node and the voters with a link, of which the `uncounted` do not count toward quorum yet.
+    """
     listed = replica.voter_list()
     return MajorityStatus(
         list=f"{listed.configuration_id:08x}" if listed.voters else "",
         voters=listed.voters,
         missing=tuple(name for name in listed.voters if name not in present),
-        may_be_away=max(0, len(listed.voters) - listed.majority),
+        may_be_away=max(0, len(listed.voters) - len(uncounted) - listed.majority),
     )
 
 
@@ -208,6 +211,9 @@ def warnings_of(
         yield Condition.SOLE_VOTER_AWAITED.says(name=voter)
     if bootstrapper.lacks_state and not engine.replica.first_fetch.sources():
         yield Condition.STATE_AWAITED.says()
+    if not engine.replica.first_fetch.is_active:  # until then, the lists may be on their way
+        absent = sorted(name for name in engine.replica.bootstrap.unlisted if not membership.is_present(name))
+        yield from (Condition.JOIN_ABANDONED.says(name=name) for name in absent)
     if bootstrapper.values_yielded:
         yield Condition.VALUES_GIVEN.says(count=bootstrapper.values_yielded)
 

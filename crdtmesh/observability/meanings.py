@@ -78,6 +78,10 @@ data.elsewhere
     The node starts empty, but another node's data is next to its directory. The machine was probably renamed.
   > To continue with that data, start the node with `--name OLDNAME`.
 
+state.incomplete
+    An operator removed the last source of this new node during its transfer. Data that no remaining node has is lost.
+  > If the source's disk or a backup can be found, start the cluster from that instead.
+
 engine.failed
     The node hit an internal error and exits. Its data is as of the last commit.
   > Restart the node, and report the traceback.

@@ -223,10 +223,15 @@ class Runtime:
         """Yields the queued work of the mesh; see `CallList.pending`."""
         return self._scheduler.list.pending()
 
-    def await_state(self, wait: StateWait) -> None:
-        """Sets which actors this node does not activate by itself, because it lacks its cluster's state."""
+    def await_state(self, wait: StateWait, missing_state: str = "") -> None:
+        """Sets what waits because this node lacks its cluster's state; see `state_wait` and `Kernel.missing_state`."""
+        now_ns = self._kernel.now_ns
+        self._kernel.missing_state = missing_state
         if not self._router.is_draining:
-            self._lifecycle.await_state(wait, now_ns=self._kernel.now_ns)
+            self._lifecycle.await_state(wait, now_ns=now_ns)
+        if not missing_state:  # at once, so that no new call overtakes the waiting ones
+            self._router.hurry(now_ns=now_ns)
+            self._router.retry(now_ns=now_ns)
 
     def actors_awaiting_state(self) -> list[ActorAddress]:
         """Returns the declared actors that `await_state` holds back."""

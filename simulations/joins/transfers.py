@@ -14,6 +14,7 @@ from functools import partial
 from typing import Any, Final
 
 from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.replication.levels import MESH_SYSTEM
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress
@@ -44,15 +45,17 @@ class SlowJoin:
 
     Attributes:
         callers: the nodes at which each step calls an actor. These calls must succeed.
+        expected_nodes: the setting of the new nodes.
     """
 
     def __init__(self, run: Run, transfer_s: int) -> None:
         self.run = run
         self.cluster = run.cluster
         self.callers = ["n1"]
+        self.expected_nodes = run.plan.replication.expected_nodes
         self.violations: list[str] = []
         self._transfer_s = transfer_s
-        self._orders = [EntryKey(SYSTEM, f"order-{at}", "LWWRegister") for at in range(transfer_s * _ORDERS_PER_S)]
+        self._orders = [_order_key(number) for number in range(transfer_s * _ORDERS_PER_S)]
         self._old: tuple[str, ...] = ()
         self._numbers = itertools.count()
         self._tallies: dict[str, int] = {}
@@ -74,7 +77,10 @@ class SlowJoin:
 
     def start(self, *names: str) -> None:
         """Starts nodes."""
+        old = self.run.plan.replication
+        new = replace(old, expected_nodes=self.expected_nodes)
         for name in names:
+            self.cluster.replication_options = old if name in self._old else new
             self.cluster.restart(name)
         self.run.advance(0.01)
 
@@ -150,6 +156,16 @@ class SlowJoin:
         except CallError as error:
             count = repr(error)
         self.require(count == expected, f"call {expected} of {name} at {node} gave {count}")
+
+
+def _order_key(number: int) -> EntryKey:
+    """Puts half of the orders into the internal system, where a real store has a record for each instance.
+
+    They delay the voter list, the announcements and the subscriptions.
+    """
+    if number % 2:
+        return EntryKey(MESH_SYSTEM, f"order\x1f{number}", "LWWRegister")
+    return EntryKey(SYSTEM, f"order-{number}", "LWWRegister")
 
 
 @contextlib.contextmanager

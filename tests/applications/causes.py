@@ -24,6 +24,7 @@ _ERRORS = {
     "crash host": _OF_A_HOST,
     "disconnect": _OF_A_HOST | _OF_A_CONNECTION,
     "partition": _OF_A_LINK,
+    "join": _OF_A_LINK | {"NotConnected", "UnknownActor", "too late"},
     "freeze node": _OF_A_NODE,
     "crash node": _OF_A_NODE | {"UnknownActor"},
     "stop node": _OF_A_NODE | {"UnknownActor", "NodeDraining"},

@@ -74,6 +74,18 @@ def success_is_kept(facts: Facts) -> Iterator[str]:
             yield f"has succeeded, but the state of {facts.actor.name} lacks its write"
 
 
+def join_keeps_the_state(facts: Facts) -> Iterator[str]:
+    """reference/voters.md, "Joining": an actor that asks no majority keeps the writes from before the join."""
+    join = facts.application.join
+    if join is None or not facts.is_lossy:
+        return
+    acknowledged = {each.result for each in facts.attempts if each.outcome == "ok" and each.ended_s < join.at_s - 0.5}
+    for run in facts.returned:
+        is_kept = run.name in facts.history.states.get(facts.actor.name, ())
+        if run.name in acknowledged and not (is_kept or facts.may_have_ended_since(run)):
+            yield f"succeeded before the join, but the state of {facts.actor.name} lacks its write"
+
+
 def state_is_whole(facts: Facts) -> Iterator[str]:
     """reference/instance-expiry.md, "How an instance ends": a turn stores no fragment of the state that it saw.
 
@@ -214,6 +226,7 @@ RULES = (
     not_applied_is_true,
     unknown_stays_unknown,
     success_is_kept,
+    join_keeps_the_state,
     state_is_whole,
     runs_at_most_once,
     work_finishes,

@@ -132,7 +132,8 @@ class Facts:
         if self.call.by == "event" or self.origin.is_task:
             return bool(expires) and self.actor.kind not in SINGLE_WRITERS
         others = [run for run in self.neighbours if run.unit != self.unit and first_s <= run.ended_s <= last_s]
-        is_displaced = self.application.has_small_limits and len(others) >= SMALL_LIMIT
+        other_ids = len(others) + self.call.times - 1  # each equal call of a turn has an id of its own
+        is_displaced = self.application.has_small_limits and other_ids >= SMALL_LIMIT
         return bool(expires) or is_displaced or last_s - first_s > _WINDOW_S - _MARGIN_S
 
     # --- what must have happened

@@ -36,7 +36,7 @@ FEATURES = frozenset(
         *[f"catch: {catch}" for catch in CATCHES],
         *[f"operator: {kind}" for kind in OPERATIONS],
         *["event", "instance", "ttl", "remote", "write", "delete", "wait", "policy", "repeat_calls", "timeout"],
-        *["small limits", "three nodes", "read", "equal calls", "every node"],
+        *["small limits", "three nodes", "read", "equal calls", "every node", "join", "outage in a join"],
         *SENDINGS,
     }
 )
@@ -55,6 +55,7 @@ def pairs_of(application: Application, ran: Collection[str]) -> set[tuple[str, s
     """Returns the pairs of features that met in one work. Only the actions in `ran` count."""
     shared = {f"operator: {operation.kind}" for operation in application.operations}
     shared |= _named({"small limits": application.has_small_limits, "three nodes": application.nodes > 1})
+    shared |= _named({"join": application.join, "outage in a join": application.join and application.join.outage})
     features = {work.call.action: shared | _sending_of(work) for work in application.works}
     for call, _, work in application.places():
         if call.action in ran:

@@ -1,7 +1,8 @@
 """Draws an application from a seed.
 
 Each seed has only a few kinds of actor, failure and fault, so that one does not hide another (swarm testing). Most
-seeds have one node, which costs an eighth of three. A fifth have a partition, with clients on both sides.
+seeds have one node, which costs an eighth of three. A fifth have a partition, with clients on both sides. Another
+fifth add or replace machines, with a power cut as their only fault.
 """
 
 import itertools
@@ -30,6 +31,7 @@ from tests.applications.program import (
     Delete,
     Fail,
     Fault,
+    Join,
     Operation,
     Policy,
     Read,
@@ -68,10 +70,11 @@ class _Generator:
         self._numbers = itertools.count(1)
         is_calm = "faults" in without
         self._has_partition = not is_calm and self._chance(0.2)
-        self._nodes = 3 if self._has_partition or (not is_calm and self._chance(0.15)) else 1
+        self._has_join = not (is_calm or self._has_partition) and self._chance(0.25)
+        self._nodes = 3 if self._has_partition or self._has_join or (not is_calm and self._chance(0.15)) else 1
         self._has_small_limits = not is_calm and self._chance(0.35)
         is_spared = self._chance(0.5 if self._nodes == 1 or self._has_partition else 0.1)
-        self._faults_left = 0 if is_calm or is_spared else _FAULTS_MAX
+        self._faults_left = 0 if is_calm or is_spared or self._has_join else _FAULTS_MAX
         self._failures = self._some([*FAILURES, "error", "retry in 1h"], 4)
         self._faults = self._some([each for each in FAULTS if self._nodes > 1 or each != "partition"], 2)
         self._actors = self._draw_actors()
@@ -83,7 +86,26 @@ class _Generator:
         operations = self._operations()
         if "races" not in self._without and self._chance(0.4):
             works += (self._series(),)
-        return Application(self._actors, works, operations, self._nodes, self._has_small_limits, self._seed)
+        application = Application(self._actors, works, operations, self._nodes, self._has_small_limits, self._seed)
+        return self._with_join(application) if self._has_join else application
+
+    def _with_join(self, application: Application) -> Application:
+        """Adds a join, and clients that write before it, and at a new node from its first moment."""
+        rng = self._rng
+        replaces = self._chance(0.3)
+        nodes = ("n1",) if replaces or self._chance(0.3) else ("n1", "n2")
+        outage = rng.choice([(), (self._node(),), ("n3",), ("n3", "n1", "n2")])
+        at_s = rng.choice([0.9, 2.9])
+        join = Join(nodes, at_s, replaces, rng.choice([0, 3]), outage, rng.choice([0.1, 1, 4]), rng.choice([1, 15]))
+        weak = Actor("x", rng.choice(["local", "available"]), is_template=self._chance(0.5))
+        single, subscriber = Actor("w"), Actor("y", is_remote=True)
+        works = [
+            Work(Call(by, actor.name, self._action(actor), (Write(),)), moment_s)
+            for by, actor in (("client", weak), ("client", single), ("message", subscriber))
+            for moment_s in (0, at_s + 0.1, at_s + rng.choice([2, 6, 14]))
+        ]
+        actors = (*application.actors, single, weak, subscriber)
+        return replace(application, actors=actors, works=(*application.works, *works), join=join)
 
     def _chance(self, probability: float) -> bool:
         return self._rng.random() < probability
@@ -219,7 +241,7 @@ class _Generator:
         if self._has_partition:  # it begins while writes are in flight, or just before further calls
             at_s = self._rng.choice([0, 0.03, 0.06, 0.9, 1.01, 2.9, 3.01])
             operations.append(Operation("partition", at_s, self._node(), self._rng.choice([4, 15, 15])))
-        if "faults" not in self._without:
+        if "faults" not in self._without and not self._has_join:
             moments_s = [0.02, 1, 4, LATE_S]
             if self._chance(0.12):
                 operations.append(Operation("restart", self._rng.choice(moments_s), self._node()))

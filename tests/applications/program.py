@@ -36,7 +36,7 @@ EFFECTS = (*ONE_WAY, "durable", "delayed", "job", "message", "ordered message", 
 FAULTS = ("crash host", "crash node", "stop node", "freeze node", "partition", "disconnect")
 
 RETRIES = ("retry", "force", "blind retry")
-"""Of dead letters. "retry" leaves out those whose work has succeeded on the other side of a partition."""
+"""Of dead letters. "retry" leaves out those whose work has also succeeded, if they failed as a partition began."""
 
 SENDINGS = ("in turn", "together", "twice")
 EVERY_NODE = "*"
@@ -176,6 +176,24 @@ class Operation:
     duration_s: int = 15
 
 
+@dataclass(frozen=True)
+class Join:
+    """Nodes start with empty disks, and fetch the state for several seconds. Until then their clients call `n3`.
+
+    Attributes:
+        replaces: the nodes have been running, and are stopped first.
+        outage: the nodes that lose power `outage_after_s` into the transfer. The first stays off for `outage_s`.
+    """
+
+    nodes: tuple[str, ...]
+    at_s: float = 0
+    replaces: bool = False
+    expected_nodes: int = 0
+    outage: tuple[str, ...] = ()
+    outage_after_s: float = 0
+    outage_s: int = 1
+
+
 class Place(NamedTuple):
     """A call, the calls that lead to it, and their work."""
 
@@ -200,6 +218,7 @@ class Application:
     nodes: int = 1
     has_small_limits: bool = False
     network_seed: int = 0
+    join: Join | None = None
 
     def actor(self, name: str) -> Actor:
         return next(actor for actor in self.actors if actor.name == name)
@@ -239,6 +258,8 @@ def is_valid(application: Application) -> bool:
     names = {actor.name for actor in application.actors}
     places = application.places()
     if not all(place.call.actor in names for place in places):
+        return False
+    if application.join is not None and not (application.nodes == 3 and application.join.nodes):
         return False
     for actor in application.actors:
         if actor.ttl_s and not (actor.is_template and actor.kind in EXPIRING):

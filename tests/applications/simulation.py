@@ -8,7 +8,7 @@ import contextlib
 import contextvars
 import itertools
 import traceback
-from collections.abc import Coroutine, Iterator
+from collections.abc import Collection, Coroutine, Iterator
 from typing import Any, NamedTuple
 from unittest import mock
 
@@ -24,13 +24,15 @@ from tests.applications.driver import Driver
 from tests.applications.facts import SMALL_LIMIT
 from tests.applications.handlers import SYSTEM, address, system_of
 from tests.applications.history import History, Period, Reading, Run
-from tests.applications.program import Actor, Application, Fault, Operation
+from tests.applications.machines import machines_of, without_machines
+from tests.applications.program import Actor, Application, Fault, Join, Operation
 from tests.applications.shrinker import shrink
 from tests.applications.views import disagreements, view_of
 
 ABSENCE_S = 40
 _REMOTE = "remote"
 _TIMEOUT_S = 20
+_TRANSFER_S = 8
 
 # The time that is simulated in full after a repair. The cluster's own 30 s would be most of the cost of a seed.
 _CALM_NS = 4 * 10**9
@@ -81,6 +83,8 @@ def _patched(application: Application) -> Iterator[None]:
     """Shortens the calm period, and lowers the limits of records. Compiled cores would keep their limits."""
     with contextlib.ExitStack() as stack:
         stack.enter_context(mock.patch.object(simulation, "CALM_NS", _CALM_NS))
+        if (join := application.join) is not None:
+            stack.enter_context(without_machines(() if join.replaces else join.nodes))
         if application.has_small_limits:
             stack.enter_context(
                 mock.patch.multiple(operation_ids, OPERATION_IDS_PER_KEY_MAX=SMALL_LIMIT, PRUNE_EVERY=2)
@@ -108,9 +112,15 @@ class _ClusterDriver(Driver):
         if any(actor.is_remote for actor in self.application.actors):
             self._host_nodes[_REMOTE] = self.nodes[-1]
         self.begin(cluster)
-        await asyncio.gather(*[self._start_host(name) for name in self._host_nodes])
+        join = self.application.join
+        self._absent = machines_of(cluster).absent if join else set()
+        if join:
+            await machines_of(cluster).fill(_TRANSFER_S)
+        await self._start_hosts(set(self.nodes) - self._absent)
         await cluster.advance(0.5)  # until all nodes know the subscriptions
         self.begin(cluster)
+        if join:
+            await self.start(self._join(join))
         for is_late in (False, True):
             await self.play(is_late=is_late)
             if any(each.rule == success_is_kept.__name__ for each in violations(self.application, self.history)):
@@ -121,7 +131,7 @@ class _ClusterDriver(Driver):
         return found
 
     def client(self, node: str) -> Client:
-        return self._clients[node]
+        return self._clients[self.nodes[-1] if node in self._absent else node]
 
     async def wait(self, actor: Actor, duration_s: float) -> None:
         self.history.waits.append(Period("wait", actor.name, self.now_s(), self.now_s() + duration_s))
@@ -178,6 +188,9 @@ class _ClusterDriver(Driver):
 
     # --- hosts
 
+    async def _start_hosts(self, nodes: Collection[str]) -> None:
+        await asyncio.gather(*[self._start_host(name) for name, node in self._host_nodes.items() if node in nodes])
+
     async def _start_host(self, name: str) -> None:
         """Starts a host unless it is running, and waits until it has registered or ended."""
         if name in self._starting or (name in self._hosts and not self._hosts[name].ended.done()):
@@ -232,6 +245,31 @@ class _ClusterDriver(Driver):
                 await self._start_host(_REMOTE)
             case "pause" | "retry" | "blind retry" | "force":
                 await super().operate(operation)
+
+    async def _join(self, join: Join) -> None:
+        machines = machines_of(self.world)
+        await asyncio.sleep(join.at_s)
+        for node in join.nodes if join.replaces else ():
+            with self._period(self.history.disruptions, "stop node", node):
+                await machines.retire(node)
+        with self._period(self.history.disruptions, "join", ", ".join(join.nodes)):
+            machines.add(*join.nodes, expected_nodes=join.expected_nodes)
+            await self.start(self._start_hosts(join.nodes))
+            if join.outage:
+                await machines.wait(join.outage_after_s)
+                with self._period(self.history.disruptions, "crash node", ", ".join(join.outage)):
+                    await self._cut_power(join)
+            await self.world.recover()
+
+    async def _cut_power(self, join: Join) -> None:
+        """Only the nodes crash. Their hosts reconnect."""
+        _, *others = join.outage
+        for node in join.outage:
+            self.world.crash(node)
+        for node in others:
+            self.world.restart(node)
+        await machines_of(self.world).wait(join.outage_s)
+        await self.world.recover()
 
     def strike(self, fault: Fault, run: Run, host: str) -> None:
         if fault.node:

@@ -18,6 +18,8 @@ class Order:
         ctx.state["lines"] = ctx.state.get("lines", 0) + 1
         return ctx.state["lines"]
 
+system.actor("cart", state=dict, write="local", placement="available")(Order)
+
 @system.actor("front")
 class Front:
     @action
@@ -26,7 +28,7 @@ class Front:
 """
 
 
-async def test_second_node_votes_and_serves_as_soon_as_it_has_started(tmp_path):
+async def test_second_node_votes_and_serves_as_soon_as_it_has_started_and_later_offline(tmp_path):
     (tmp_path / "shop.py").write_text(ACTORS)
     environment = {"PYTHONPATH": os.pathsep.join([str(tmp_path), os.environ.get("PYTHONPATH", "")])}
     arguments = ("--discovery", "none", "--actors", "shop:system")
@@ -44,5 +46,13 @@ async def test_second_node_votes_and_serves_as_soon_as_it_has_started(tmp_path):
             assert 3 == await client.invoke("shop", "front", "add")
             job = await client.submit("shop", "front", "add")
             assert 4 == await job.result()
+            assert 1 == await client.invoke("shop", "cart", "add")
+
+        await new.stop()
+        await old.stop()
+        await new.start()
+        async with Client(new.grpc, timeout=60) as client:
+            assert 2 == await client.invoke("shop", "cart", "add")
+            await client.publish("shop", "sales", 1, keep=True)
     finally:
         await asyncio.gather(old.kill(), new.kill())

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import datetime as dt
 import json
@@ -76,6 +77,7 @@ async def remove(client: Client, *, output: str, name: str, force: bool) -> None
     if force:
         click.echo(_FORCED, err=True)
     systems = await client.remove_member(name, force=force)
+    await _warn_if_incomplete(client, name)
     if output == "json":
         click.echo(json.dumps({"removed": bool(systems), "systems": systems}))
     else:
@@ -83,3 +85,13 @@ async def remove(client: Client, *, output: str, name: str, force: bool) -> None
             f"{name} was removed from the voters of: {', '.join(systems)}" if systems else f"{name} is on no voter list"
         )
         click.echo(_STOCK, err=True)
+
+
+async def _warn_if_incomplete(client: Client, name: str) -> None:
+    from crdtmesh.node.warnings.table import Condition
+    from crdtmesh.sdk.errors import CallError
+
+    warning = Condition.COPY_INCOMPLETE.says(name=name)
+    with contextlib.suppress(CallError):  # the removal has succeeded, and the node has logged the warning
+        if warning in (await client.status()).warnings:
+            click.echo(f"warning: {warning}", err=True)

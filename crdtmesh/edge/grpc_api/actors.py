@@ -170,7 +170,7 @@ class ActorsServicer(QueuesServicer, actors_pb2_grpc.ActorsServicer):
         """Publishes a message. A durable message waits until the node has started and knows its peers' versions."""
         if request.keep and self._node is not None:
             await started(self._node, context)
-        await self._messages.publish(request)
+        await self._messages.publish(request, timeout_ms_of(context))
         return actors_pb2.PublishResponse(write=request.write if request.keep else "")
 
     async def Consume(  # noqa: N802

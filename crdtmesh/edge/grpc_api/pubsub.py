@@ -68,15 +68,18 @@ class Messages:
         self._access = access
         self._system = system
 
-    async def publish(self, request: actors_pb2.PublishRequest) -> None:
-        """Sends a message to all subscribers, if the client may call the action of each."""
+    async def publish(self, request: actors_pb2.PublishRequest, timeout_ms: int = 0) -> None:
+        """Sends a message to all subscribers, if the client may call the action of each.
+
+        `timeout_ms` limits the wait for the subscriptions, so that the client learns its cause.
+        """
         system = request.system or self._system
         payload = (request.value.type_url, request.value.value) if request.HasField("value") else (NOOP_URL, b"")
         broadcast = Broadcast(request.topic, "", *payload, is_kept=request.keep)
         check_name("topic", request.topic)
         runtime = self._engine.woken()
         while request.keep and not runtime.publishing.is_ready:  # the access check has to see all subscribers
-            done(await self._pending.request(runtime.publishing.await_ready))
+            done(await self._pending.request(runtime.publishing.await_ready, timeout_ms))
         for actor, action in runtime.groups(system, broadcast):
             refusal = self._access.check_call(actor, action, None, runtime.instances.template_of)
             if refusal is not None:

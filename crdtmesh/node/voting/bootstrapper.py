@@ -26,7 +26,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Final
 
 from crdtmesh.config.settings import NodeConfig
@@ -62,6 +62,11 @@ EXISTING_MESH_S: Final = 60.0
 # How long a new node expects a voter list after a member's hello. None arrives if that member's mesh has dissolved.
 _VOTER_LIST_S: Final = 10.0
 
+# A joining node's hello names registrations on its voter list, by which an only voter recognises its own mesh. A hello
+# has room for 16 capabilities.
+_HOLDS: Final = "holds="
+_HOLDS_MAX: Final = 8
+
 _AGAIN_S: Final = 0.05
 _SELDOM_S: Final = 1.0
 
@@ -79,6 +84,8 @@ class Bootstrapper:
     Args:
         relink: closes all links and dials again.
         reopen: closes the link to one peer and dials again.
+        greeted: called with the status in the hello of each accepted link.
+        awaits_members: returns whether this node is fetching from a mesh, or has peers that are.
         invitation: the invitation with which this node joined, if any.
         store: remembers the members that this node has met.
         search_s: how long to search for peers; 0 if there is no way to find any.
@@ -97,6 +104,8 @@ class Bootstrapper:
         *,
         relink: Callable[[], None],
         reopen: Callable[[str], None] = lambda _: None,
+        greeted: Callable[[str, BootstrapStatus], None] = lambda _peer, _status: None,
+        awaits_members: Callable[[], bool] = bool,
         invitation: Invitation | None = None,
         store: FileStore | None = None,
         search_s: float = DISCOVERY_WAIT_S,
@@ -111,17 +120,17 @@ class Bootstrapper:
         self._peers: Callable[[], Collection[str]] = tuple
         self._relink = relink
         self._reopen = reopen
+        self._greeted = greeted
+        self._awaits_members = awaits_members
         self._invitation = invitation or Invitation()
         self._search_s = search_s
         self._is_empty = is_empty
         self._awaits_state = is_empty or is_resuming
         self._fetch = engine.replica.first_fetch
-        # The members whose links went down while this node lacked events that they had listed.
-        self._lost_sources: set[str] = set()
         self._linked: dict[str, BootstrapStatus] = {}
         self._lacks_state = needs_peers and self.status.is_new
         # The peers that belonged to a mesh at their latest handshake. Recorded only while this node lacks the state.
-        self._members = KnownMembers(store, has_voter_list=bool(self._voters))
+        self._members = KnownMembers(store, has_voter_list=bool(self._voters) and not is_resuming)
         # The peers whose links were rejected because they belong to another mesh.
         self._outsiders: dict[str, BootstrapStatus] = {}
         # The timers of the registrations that `register` has postponed, by system.
@@ -235,18 +244,9 @@ class Bootstrapper:
         return are_all_new and is_due and not {self._node, *admitted}.issuperset(self._peers())
 
     @property
-    def has_lost_source(self) -> bool:
-        """Whether a transfer from a member was interrupted, and this node neither is nor reaches a voter.
-
-        It could not count toward quorum now, and its registration would cost the returning member its majority.
-        """
-        return bool(self._lost_sources.difference(self._admitted)) and {self._node, *self._admitted}.isdisjoint(
-            self._voters
-        )
-
-    def forget_source(self, name: str) -> None:
-        """Stops expecting the rest of a transfer from a member."""
-        self._lost_sources.discard(name)
+    def is_registering(self) -> bool:
+        """Whether `register` has postponed a registration."""
+        return bool(self._postponed)
 
     @property
     def lacks_state(self) -> bool:
@@ -292,21 +292,29 @@ class Bootstrapper:
 
     # --- links
 
+    @property
+    def hellos(self) -> Mapping[str, BootstrapStatus]:
+        """The bootstrap status of each linked peer, as of its handshake."""
+        return self._linked
+
     def capabilities(self) -> Sequence[str]:
         """This node's bootstrap status, encoded as capabilities for the handshake of a peer link."""
-        return self.status.capabilities()
+        own = self._hello_status
+        voters = self._bootstrap.possible_sole_voters() if own.step == SEVERAL else []
+        return (*own.capabilities(), *map(self._registration_of, voters[:_HOLDS_MAX]))
 
     def meets(self, peer: str, capabilities: Sequence[str]) -> str:
         """Records the bootstrap status in a peer's handshake, or starts to yield to the peer's mesh.
 
         Returns the reason to reject the link, or "" to accept it.
         """
-        theirs, own = status_in(capabilities), self.status
+        theirs, own = status_in(capabilities), self._hello_status
         self._outsiders.pop(peer, None)
         if self._would_connect_meshes(peer, theirs):
             self._outsiders[peer] = theirs
             return "this new node is joining a mesh, and the peer may belong to another mesh"
-        if own.yields_to(theirs):
+        # A voter that was removed, or runs on an older copy of its disk, does not find its registration, and yields.
+        if own.yields_to(theirs) and self._registration_of(self._voters[0]) not in capabilities:
             if self._bootstrap.is_sole_voter:
                 if not self._is_yielding:
                     self._is_yielding = True
@@ -329,14 +337,25 @@ class Bootstrapper:
             self._members.discard(peer)
         elif own.is_new or self.lacks_state:
             self._members.add([peer])
+        self._bootstrap.record_hello(peer, theirs)
+        self._greeted(peer, theirs)
         return ""
 
     def parted(self, peer: str) -> None:
         """Forgets the bootstrap status of a peer whose link is down."""
-        if not self._linked.pop(peer, NEW).is_new and peer in self._fetch.awaited_peers():
-            self._lost_sources.add(peer)
+        self._linked.pop(peer, None)
 
     # --- helpers
+
+    @property
+    def _hello_status(self) -> BootstrapStatus:
+        """The status that peers get. A list that only new nodes have written is no mesh to which they should yield."""
+        if self._fetch.is_active and self._bootstrap.may_lack_list_of(self._members.names):
+            return INVITED if self._invitation.by else NEW
+        return self.status
+
+    def _registration_of(self, voter: str) -> str:
+        return _HOLDS + self._engine.replica.voter_list().registrations[voter].hex()
 
     @property
     def _searched_s(self) -> float:
@@ -432,7 +451,7 @@ class Bootstrapper:
     def _is_first(self) -> bool:
         """Returns whether this node should bootstrap: the search found no mesh, and no node that should go first."""
         searched_s = self._searched_s
-        if self._invitation.by or self._members.names or searched_s < self._search_s:
+        if self._invitation.by or self._members.names or searched_s < self._search_s or self._awaits_members():
             return False
         if searched_s < UNLINKED_S and self._unlinked:
             return False

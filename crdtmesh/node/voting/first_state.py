@@ -7,26 +7,29 @@
 - It is not ready.
 
 Its CRDT actors wait while the node's start does (`runtime.routing.state_wait`). After that, those with an init action
-go on waiting if the node knows that it belongs to an existing cluster. A file records the unfinished transfer, because
-the store is no longer empty after a restart. The stores of founders and of earlier releases have no such file.
+go on waiting if the node knows that it belongs to an existing cluster. While its copy is incomplete
+(`transfer_sources`), so do durable messages, and the opaque actors that ask no majority.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Final, Protocol
 
 from crdtmesh.engine.engine import Engine
 from crdtmesh.engine.ports import CommitLost
 from crdtmesh.node.voting.bootstrapper import Bootstrapper
+from crdtmesh.node.voting.founders import Founders
+from crdtmesh.node.voting.join_record import JoinFile
+from crdtmesh.node.voting.transfer_sources import TransferSources
 from crdtmesh.node.warnings.table import Condition
-from crdtmesh.persistence.node_files import AWAITS_STATE, NodeFiles
 from crdtmesh.replication.levels import MESH_SYSTEM
 from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.quorum.bootstrap_status import BootstrapStatus
 from crdtmesh.replication.quorum.voter_registrations import LIST_KEY
-from crdtmesh.runtime.announcements import Announcements
+from crdtmesh.runtime.announcements import Announcements, JoinStatus
 from crdtmesh.runtime.routing.state_wait import StateWait
 
 _POLL_S: Final = 0.1
@@ -40,12 +43,8 @@ class Announcer(Protocol):
     def set_fetching(self, *, is_fetching: bool) -> None:
         """Sets whether this node cedes its actors to the nodes that have caught up."""
 
-
-def is_unfinished(files: NodeFiles) -> bool:
-    """Returns whether an earlier run of this node ended before it had its cluster's state."""
-    with contextlib.suppress(OSError):
-        return files.read(AWAITS_STATE) is not None
-    return False
+    def set_join(self, join: JoinStatus | None) -> None:
+        """Sets what this node announces about its unfinished join."""
 
 
 class FirstState:
@@ -56,6 +55,7 @@ class FirstState:
 
     Attributes:
         is_fetching: whether the node was fetching at the last `update`.
+        is_joining: whether it had yet to get its data or to count toward quorum then. A later promotion does not count.
     """
 
     def __init__(
@@ -63,80 +63,138 @@ class FirstState:
         engine: Engine,
         bootstrapper: Bootstrapper,
         announcer: Announcer,
-        files: NodeFiles,
+        file: JoinFile,
         *,
         add_voter: Callable[[str], None],
     ) -> None:
         self.is_fetching = False
+        self.is_joining = True
         self._engine = engine
         self._fetch = engine.replica.first_fetch
         self._bootstrapper = bootstrapper
         self._announcer = announcer
-        self._files = files
+        self._file = file
+        self._record = file.record
+        self._node = engine.runtime.node_name
+        self._sources = TransferSources(self._node, file.record, engine.replica, announcer.announcements)
+        self._founders = Founders(file.record, engine.replica)
+        # The sources from before a restart that have not been linked since.
+        self._earlier_sources = set(file.record.sources)
         self._add_voter = add_voter
         self._held_systems: set[str] = set()
         self._begun = asyncio.Event()
-        self._is_recorded = is_unfinished(files)
         self._wait = StateWait.ALL if bootstrapper.awaits_state else StateWait.NONE
-        engine.runtime.await_state(self._wait)
         if bootstrapper.awaits_state or bootstrapper.status.is_new:
             self._begin()
-        self._record_if_joining()
+        self._missing_state = self._missing_state_now()
+        engine.runtime.await_state(self._wait, self._missing_state)
 
     async def run(self) -> None:
         """Polls for as long as anything is held back, because no event signals arriving state."""
-        while await self._begun.wait():
-            self._begun.clear()
-            while self._fetch.is_active:
+        while True:
+            await self._save()
+            if self.is_joining:
                 await asyncio.sleep(_POLL_S)
-                self.update()
-            if self._is_recorded:
-                with contextlib.suppress(OSError, CommitLost):  # the next start decides again
-                    await self._engine.committed()
-                    self._files.write(AWAITS_STATE, None, wait=False)
-                    self._is_recorded = False
+            else:
+                await self._begun.wait()
+                self._begun.clear()
+            self.update()
 
     def update(self) -> None:
         """Takes up the duties that need not wait any longer."""
-        if not self._fetch.is_active:
-            return
-        self.is_fetching = bool(self._fetch.sources())
+        if self._fetch.is_active:
+            self._sources.update(is_new=self._wait is not StateWait.NONE)
+            self.is_fetching = bool(self._fetch.sources())
+        if self._record.is_complete:  # the operator may have removed a member at another new node
+            for name in sorted(self._engine.replica.succession.removed.intersection(self._bootstrapper.awaited)):
+                self._bootstrapper.go_on_without(name)
         wait = self._needed_wait()
-        if self._wait not in (StateWait.NONE, wait):
-            self._wait = wait
-            self._engine.woken().await_state(wait)
         if self.may_vote():
             self._release_registrations()
-            if wait is StateWait.NONE and not self._bootstrapper.status.is_new:
+            if self._fetch.is_active and wait is StateWait.NONE and not self._bootstrapper.status.is_new:
                 self._fetch.end()
+                self._record.new_sources.clear()
                 self._announcer.set_fetching(is_fetching=False)
-        self._record_if_joining()
+        self._hold_back(wait)
+        self._announce()
+
+    def greeted(self, peer: str, theirs: BootstrapStatus) -> None:
+        """Handles the hello of an accepted link, before any state is exchanged."""
+        replica = self._engine.replica
+        if not self._is_unfinished or replica.bootstrap.has_founded(theirs):
+            return
+        self._founders.greeted(peer, theirs)
+        self._earlier_sources.discard(peer)
+        has_joined = self._record.is_complete and replica.voters(MESH_SYSTEM)
+        if self._fetch.is_active and not (theirs.is_new or has_joined):
+            self._sources.add(peer)
+            self._file.write(self._record.encoded())
+            self._hold_back(self._wait)
+        self._announce()
+
+    def go_on_without(self, name: str) -> bool:
+        """Stops waiting for a node that an operator has removed. Returns True if this node's copy stays incomplete."""
+        self._founders.remove(name)
+        is_incomplete = self._sources.remove(name)
+        self._bootstrapper.go_on_without(name)
+        self.update()
+        return is_incomplete
 
     def entry_changed(self, key: EntryKey) -> None:
         """Starts again if this node's mesh was dissolved, because the node lacks the data of its next mesh."""
         if key == LIST_KEY and not self._engine.replica.voters(MESH_SYSTEM):
+            self._record.is_complete = False
             self._begin()
+            for peer, theirs in self._bootstrapper.hellos.items():
+                self.greeted(peer, theirs)
+
+    def awaits_members(self) -> bool:
+        """Returns whether this node lacks a member's data, or events of a peer that may name such a member."""
+        self._sources.update(is_new=False)
+        return bool(self._record.sources or self._fetch.awaited_peers())
+
+    # --- readiness and `status`
+
+    @property
+    def lacks_data(self) -> bool:
+        """Whether the transfer is running, or was interrupted in this run of the node.
+
+        Sources from before a restart do not count, because Kubernetes may start them only once this node is ready.
+        """
+        return self.is_fetching or bool(self._record.sources - self._earlier_sources)
+
+    @property
+    def awaited(self) -> list[str]:
+        """The unlinked peers without which this node cannot finish its join."""
+        lost = set(self._sources.names).difference(self._engine.replica.lease.linked_peers())
+        return sorted(lost.union(self._founders.missing()))
 
     def warnings(self) -> Iterator[str]:
         """Yields the progress of this node's transfer, and whether a majority is one disk during any transfer."""
         names = self._announcer.announcements.fetching_peers()
         if sources := self._fetch.sources():
-            names.append(self._engine.runtime.node_name)
+            names.append(self._node)
             lacking, listed = self._fetch.progress()
             percent = 100 * (listed - lacking) // max(listed, 1)
-            yield Condition.FETCHING.says(names=", ".join(map(repr, sorted(sources))), percent=percent)
+            yield Condition.FETCHING.says(names=_listed(sources), percent=percent)
+        else:
+            condition = Condition.SOURCE_LOST if self._sources.names else Condition.FOUNDER_AWAITED
+            yield from (condition.says(name=name) for name in self.awaited)
         mesh = self._engine.replica.voter_list()
         joining = sorted(set(names).difference(mesh.voters))
         if joining and mesh.voters and mesh.majority == 1:
-            yield Condition.MAJORITY_IS_ONE_DISK.says(voter=mesh.voters[0], names=", ".join(map(repr, joining)))
+            yield Condition.MAJORITY_IS_ONE_DISK.says(voter=mesh.voters[0], names=_listed(joining))
 
     # --- the vote
 
     def may_vote(self) -> bool:
         """Returns whether this node may become a voter, as far as its data is concerned."""
+        if self._founders.missing():
+            return False
         if not self._fetch.is_active:
             return True
-        return not (self._fetch.sources() or self._bootstrapper.expects_link or self._bootstrapper.has_lost_source)
+        self._sources.update(is_new=False)
+        return not (self._fetch.sources() or self._bootstrapper.expects_link or self._record.sources)
 
     def caught_up(self, system: str) -> None:
         """Registers this node as a voter of a system, now or as soon as it may vote."""
@@ -166,17 +224,61 @@ class FirstState:
         self._announcer.set_fetching(is_fetching=True)
         self._begun.set()
 
+    @property
+    def _is_unfinished(self) -> bool:
+        return self._fetch.is_active or bool(self._held_systems) or self._bootstrapper.is_registering
+
     def _needed_wait(self) -> StateWait:
+        if not self._fetch.is_active:
+            return StateWait.NONE
         if self._bootstrapper.awaits_state:
             return StateWait.ALL
-        if self._bootstrapper.is_searching or self._bootstrapper.is_joining or self.is_fetching:
+        if self._bootstrapper.is_searching or self._bootstrapper.is_joining or self.is_fetching or self._record.sources:
             return StateWait.WITH_INIT
         return StateWait.NONE
 
-    def _record_if_joining(self) -> None:
-        if self._fetch.is_active and not self._is_recorded:
-            has_mesh = not self._bootstrapper.status.is_new
-            if self._bootstrapper.is_joining or (has_mesh and self.is_fetching):
-                with contextlib.suppress(OSError):  # the next poll tries again
-                    self._files.write(AWAITS_STATE, b"1", wait=False)
-                    self._is_recorded = True
+    def _hold_back(self, wait: StateWait) -> None:
+        before = self._wait, self._missing_state
+        if self._wait is not StateWait.NONE:
+            self._wait = wait
+        self._missing_state = self._missing_state_now()
+        if before != (self._wait, self._missing_state):
+            self._engine.woken().await_state(self._wait, self._missing_state)
+
+    def _missing_state_now(self) -> str:
+        """Returns why this node's copy may be incomplete, as the text of an error; empty if it is not."""
+        cause = f"node {self._node} has not received its cluster's state"
+        if names := self._sources.names:
+            return f"{cause} from {_listed(names):.200} yet; see crdtmesh status"
+        if self._wait is StateWait.NONE or self._record.is_complete:
+            return ""
+        may_get_state = self._wait is StateWait.ALL or self._bootstrapper.is_searching or self.is_fetching
+        return f"{cause} yet" if may_get_state else ""
+
+    def _announce(self) -> None:
+        self.is_joining = self._is_unfinished or self._engine.replica.bootstrap.is_uncounted
+        is_complete = self._record.is_complete or not self._fetch.is_active
+        self._announcer.set_join(JoinStatus(frozenset(self._record.sources), is_complete) if self.is_joining else None)
+
+    async def _save(self) -> None:
+        """Updates the file once the data is on disk, because the file may say that the copy is complete."""
+        if not self._is_unfinished:
+            self._record.founders.clear()
+        with contextlib.suppress(CommitLost):  # the next start decides again
+            while (contents := self._contents()) != self._file.stored:
+                await self._engine.committed()
+                if contents == self._contents():
+                    self._file.write(contents)
+                    return
+
+    def _contents(self) -> bytes | None:
+        if not self._is_unfinished:
+            return None
+        has_begun = self._sources.names or self._record.is_complete
+        has_mesh = not self._bootstrapper.status.is_new
+        is_joining = has_begun or self._bootstrapper.is_joining or (has_mesh and self.is_fetching)
+        return self._record.encoded() if is_joining else None
+
+
+def _listed(names: Iterable[str]) -> str:
+    return ", ".join(map(repr, sorted(names)))

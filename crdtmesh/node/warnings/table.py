@@ -382,6 +382,29 @@ class Condition(Enum):
         "this node is fetching its cluster's state from {names:.200}, and has {percent} % of the updates; wait until "
         "it is ready before you stop another node",
     )
+    SOURCE_LOST = _Row(
+        "this node has only part of its cluster's state, because the transfer from {name!r:.64} was interrupted. "
+        "Durable messages, and actors that are available or write locally, wait: start that node. If it is gone "
+        "permanently, give up the rest of its data: crdtmesh members remove {name:.64}",
+    )
+    COPY_INCOMPLETE = _Row(
+        "this node's copy is incomplete, because {name!r:.64} was removed during the transfer. Data that no remaining "
+        "node has is lost, unless you restore a backup",
+        THIS_RUN,
+        "state.incomplete",
+    )
+    FOUNDER_AWAITED = _Row(
+        "this node does not finish its join while {name!r:.64}, which may be the only voter, is unreachable: start "
+        "that node. If it is gone permanently: crdtmesh members remove {name:.64}",
+    )
+    CATCH_UP_BLOCKED = _Row(
+        "there is no majority, because {names:.200} cannot count toward quorum without {name!r:.64}: start that node. "
+        "If it is gone permanently, give up the writes that only it has: crdtmesh members remove {name:.64} --force",
+    )
+    JOIN_ABANDONED = _Row(
+        "{name!r:.64} became unreachable before it had joined, which delays the end of expired states and instances: "
+        "start that node. If it is gone permanently: crdtmesh members remove {name:.64}",
+    )
     MAJORITY_IS_ONE_DISK = _Row(
         "{voter!r:.64} is the only voter while the state is transferred to {names:.200}, so a write at level majority "
         "may be on one disk only; keep that node running",

@@ -59,6 +59,11 @@ class _BootstrapRecord(NamedTuple):
     step: int = 0
     disk_tag: str = ""
 
+    @property
+    def mesh_id(self) -> str:
+        """The `BootstrapStatus.first_voter` of the mesh while it has one voter."""
+        return single_node_status(*self).first_voter
+
 
 class Bootstrap:
     """Creates a mesh with this node as its only voter, and dissolves that mesh if the node must join another.
@@ -118,6 +123,53 @@ class Bootstrap:
         if members:
             return not recovery.fetched_from.isdisjoint(members)
         return bool(recovery.fetched_from) and len(voters) >= needed_of(MAJORITY, voters, self._kernel)
+
+    @property
+    def is_uncounted(self) -> bool:
+        """Whether this node is on the voter list, and has yet to count toward quorum with its present disk."""
+        is_listed = self._kernel.node in self._voters.of(MESH_SYSTEM)
+        return is_listed and not self._recovery.is_reconciled and not self._recovery.has_history
+
+    @property
+    def unlisted(self) -> frozenset[str]:
+        """The peers that have had a link, and are neither voters nor non-voters."""
+        return self._recovery.unlisted
+
+    def record_hello(self, peer: str, theirs: BootstrapStatus) -> None:
+        """Records whether a peer may have counted toward quorum. New voters do not start a mesh without it."""
+        if theirs.step == SEVERAL or theirs.may_be_founded_by(peer):
+            self._recovery.members.add(peer)
+        else:
+            self._recovery.members.discard(peer)
+
+    def has_founded(self, mesh: BootstrapStatus) -> bool:
+        """Returns whether this node is the only voter of a peer's single-node mesh, with its original disk."""
+        return self.is_sole_voter and not self.is_uncounted and mesh.first_voter == self._read_record().mesh_id
+
+    def may_be_alone(self, name: str, mesh_id: str) -> bool:
+        """Returns whether the founder of a single-node mesh may still be its only voter, and has not been removed."""
+        record, voters = self._read_record(), self._voters.of(MESH_SYSTEM)
+        if record.step == SEVERAL:
+            return False
+        if record.mesh_id == mesh_id:
+            return name == record.first_voter and name in voters
+        return name in voters or name not in self._voters.non_voters()  # a removal makes an unlisted peer a non-voter
+
+    def may_lack_list_of(self, members: Collection[str]) -> bool:
+        """Returns whether this node's voter list may come from new nodes alone, and not from one of these members."""
+        recovery, record = self._recovery, self._read_record()
+        founder_is_majority = record.first_voter and needed_of(MAJORITY, frozenset(), self._kernel) == 1
+        if recovery.has_history or record.step == SEVERAL or founder_is_majority:
+            return False
+        return self._voters.of(MESH_SYSTEM).isdisjoint(members) and recovery.fetched_from.isdisjoint(members)
+
+    def possible_sole_voters(self) -> list[str]:
+        """Returns the other voters that may take themselves for this mesh's only voter, the most likely one first."""
+        record = self._read_record()
+        if self._recovery.has_history or record.step == SEVERAL:
+            return []
+        others = self._voters.of(MESH_SYSTEM) - {self._kernel.node}
+        return sorted(others, key=lambda name: (name != record.first_voter, name))
 
     def create_mesh(self, *, wall_ms: int) -> None:
         """Makes this node the first voter of a new mesh. The node must not know any voters.

@@ -55,6 +55,11 @@ class BootstrapStatus(NamedTuple):
         """Whether the node belongs to no mesh."""
         return self.step < 0
 
+    def may_be_founded_by(self, name: str) -> bool:
+        """Returns whether a node may be the voter of this single-node mesh. Long names can share their first bytes."""
+        disk_tag = self.first_voter.rpartition(".")[2]
+        return self == single_node_status(name, self.step, disk_tag)
+
     def yields_to(self, other: "BootstrapStatus") -> bool:
         """Returns whether this mesh must dissolve and join the other mesh.
 

@@ -34,12 +34,16 @@ class FirstFetch:
 
     Args:
         number: the random base of the request numbers.
+
+    Attributes:
+        fetched: the peers whose listed events had all arrived at the last call of `sources`.
     """
 
     def __init__(self, kernel: Kernel, *, number: int) -> None:
         self._kernel: Final = kernel
         self._number = number
         self.is_active = False
+        self.fetched: set[str] = set()
         # The linked peers whose events were incomplete at the last check, and the peers that need not be asked again.
         self._targets: dict[str, CatchUpTargets] = {}
         self._finished: set[str] = set()
@@ -60,12 +64,22 @@ class FirstFetch:
         self.is_active = False
         self._targets.clear()
         self._finished.clear()
+        self.fetched.clear()
+
+    def ask_again(self, peer: str) -> None:
+        """Discards a peer's list of events, and asks for a new one as soon as the peer is linked."""
+        self._finished.discard(peer)
+        self.fetched.discard(peer)
+        if peer in self._kernel.outbox.peers:
+            self._targets.pop(peer, None)
+            self.peer_up(peer)
 
     def sources(self) -> list[str]:
         """Returns the linked peers that have yet to list their events, or have listed events that this node lacks."""
         for peer in [peer for peer, targets in self._targets.items() if targets.are_reached]:
             del self._targets[peer]
             self._finished.add(peer)
+            self.fetched.add(peer)
         return list(self._targets)
 
     def awaited_peers(self) -> list[str]:

@@ -71,6 +71,7 @@ class Recovery:
     Attributes:
         unlisted: peers that have had a link and have not yet appeared as voters or non-voters.
         fetched_from: the peers whose events this process has fetched completely.
+        members: the peers whose latest hellos showed that they may have counted toward quorum.
         handoff_id: the hash of the voter list under which this node fetched a majority's state in order to remove a
             voter; otherwise 0. Under that list it answers catch-up requests like a caught-up voter, even if it is not
             listed.
@@ -94,6 +95,7 @@ class Recovery:
         self._counter = self._number = number
         self.unlisted: frozenset[str] = frozenset()
         self.fetched_from: set[str] = set()
+        self.members: set[str] = set()
         self.handoff_id = 0
         self._unknown_voters = UnknownVoters(kernel, registrations, number=number ^ _UNKNOWN_VOTERS_BIT)
         # Whether this disk has every write that this node ever confirmed. Having data does not prove that, because a
@@ -160,6 +162,11 @@ class Recovery:
     def has_counted(self) -> bool:
         """Whether this process has caught up as a voter. It then fetches no more, even after it has withdrawn."""
         return self._is_reconciled
+
+    @property
+    def has_history(self) -> bool:
+        """Whether this disk has counted toward quorum."""
+        return self._has_history
 
     @property
     def has_first_state(self) -> bool:
@@ -283,6 +290,8 @@ class Recovery:
         """
         if not older or not self._is_new or self._reached:
             return not older
+        if older & self.members:  # such a voter may have been a majority, whatever this node's `expected_nodes` says
+            return False
         return len(older) < self._smallest_majority and all(map(self._unknown_voters.was_new, older))
 
     def _has_events_of_all(self, others: frozenset[str]) -> bool:

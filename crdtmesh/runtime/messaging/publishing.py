@@ -7,7 +7,7 @@ nodes are reachable:
   spawning an instance that subscribes.
 - A node may have missed subscriptions if it has just started or has lost contact with a majority. It then holds durable
   messages back until it has caught up with a majority. If no majority answers, it stores them for the subscriptions it
-  knows.
+  knows. A joining node waits until its copy is complete, because it may know none.
 
 Requests that cancel or replace a durable call depend on other nodes' writes too, and share the second wait.
 """
@@ -73,6 +73,7 @@ to fetch the subscriptions before it publishes again.
 """
 
 _RECHECK_NS: Final = 10_000_000
+_JOINING_RECHECK_NS: Final = 100_000_000
 
 Answer: TypeAlias = tuple[int, str, bytes, Operations]
 
@@ -128,6 +129,8 @@ class Publishing:
         peers as long as it should and cannot learn more.
         """
         lease, now_ns = self._kernel.lease, self._kernel.now_ns
+        if self._kernel.missing_state and not lease.is_current:
+            return False
         if lease.state is not LeaseState.WAITING:
             return now_ns >= self._links_until_ns or (bool(lease.voters) and self._has_met_all())
         if self._doubted_ns is None or self._doubted_ns + WANTED_NS <= now_ns:
@@ -212,9 +215,9 @@ class Publishing:
         """Writes the durable messages that clients have published in this loop iteration."""
         self._batches.flush()
 
-    def await_ready(self, caller: CallerId, call_id: int) -> None:
+    def await_ready(self, caller: CallerId, call_id: int, timeout_ms: int = 0) -> None:
         """Replies to a client's request as soon as this node may publish durable messages (`is_ready`)."""
-        if (turn := self._admit(caller, call_id, "")) is not None:
+        if (turn := self._admit(caller, call_id, "", timeout_ms=timeout_ms)) is not None:
             self.when_ready(turn, partial(self._replies.reply, turn, "", b""))
 
     def when_ready(self, turn: Turn, serve: Callable[[], None]) -> None:
@@ -281,8 +284,10 @@ class Publishing:
 
         self._run(turn, step)
 
-    def _admit(self, caller: CallerId, call_id: int, system: str, extra: CallExtra | None = None) -> Turn | None:
-        call = (call_id, ActorAddress(system, ""), "", "", b"", 0, extra)
+    def _admit(
+        self, caller: CallerId, call_id: int, system: str, extra: CallExtra | None = None, *, timeout_ms: int = 0
+    ) -> Turn | None:
+        call = (call_id, ActorAddress(system, ""), "", "", b"", timeout_ms, extra)
         return self._router.admit(self._replies.caller(caller), call, now_ns=self._kernel.now_ns)
 
     def _run(self, turn: Turn, step: Callable[[], bool], *, is_ordered: bool = False) -> None:
@@ -357,7 +362,8 @@ class Publishing:
 
     def next_ns(self) -> int | None:
         """Returns when `tick` should retry the waiting requests and delayed turn results; None if there are none."""
-        return self._kernel.now_ns + _RECHECK_NS if self._waiting or self._held else None
+        pause_ns = _JOINING_RECHECK_NS if self._kernel.missing_state else _RECHECK_NS
+        return self._kernel.now_ns + pause_ns if self._waiting or self._held else None
 
 
 def _subscriptions_in(payload: bytes) -> list[InstanceTopic]:

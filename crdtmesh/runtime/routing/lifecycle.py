@@ -23,7 +23,7 @@ from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel, Need
 from crdtmesh.runtime.registry.phases import LifecycleEvent, Phase, TimedTask, TurnPhase
 from crdtmesh.runtime.registry.records import Activation, Host, Turn
-from crdtmesh.runtime.routing.state_wait import StateWait, must_wait
+from crdtmesh.runtime.routing.state_wait import StateWait, may_replace_state, must_wait
 from crdtmesh.runtime.state.opaque_state import NO_STATE
 from crdtmesh.runtime.turns import open_streams, overlapping_calls
 from crdtmesh.runtime.turns.dispatch import Turns
@@ -200,7 +200,7 @@ class Lifecycle:
     def activate_eagerly(self, definition: ActorDefinition, *, now_ns: int) -> None:
         """Activates an actor that is declared to start at registration (`is_eager`), if this node should run it."""
         address = definition.address
-        if must_wait(definition, self.state_wait):
+        if must_wait(definition, self.state_wait, self._kernel):
             self.held_back[address] = None
             return
         is_wanted = definition.is_eager and definition.is_stateful and not definition.has_instances
@@ -224,7 +224,9 @@ class Lifecycle:
     def activate_to_fold(self, address: ActorAddress, now_ns: int) -> None:
         """Activates a passivated actor if its host must compute a base snapshot before its history is truncated."""
         host = None if address in self.activations else self._hosts.choose(address)
-        if host is not None and FOLD_ACTION in host.definition(address).actions:
+        if host is None or may_replace_state(host.definition(address), self._kernel):
+            return
+        if FOLD_ACTION in host.definition(address).actions:
             self.activate(host.definition(address), host, now_ns=now_ns, is_lazy=True)
 
     def _remember(self, instance: ActorAddress) -> None:

@@ -52,7 +52,7 @@ from crdtmesh.runtime.routing.pacer import Pacer, Start
 from crdtmesh.runtime.routing.peers import PeerCalls, store_refusal_code
 from crdtmesh.runtime.routing.remote_calls import RemoteCalls
 from crdtmesh.runtime.routing.state_edits import for_hosts
-from crdtmesh.runtime.routing.state_wait import must_wait
+from crdtmesh.runtime.routing.state_wait import may_replace_state, must_wait
 from crdtmesh.runtime.routing.targets import TargetSelector, may_wait
 from crdtmesh.runtime.routing.unplaced import RIGHTS_AWAITED, Unplaced
 from crdtmesh.runtime.routing.validation import TERMS, Validator, terms_problem
@@ -440,6 +440,9 @@ class Router:
                 message = f"node {self._placement.node} has not received its cluster's state yet"
                 self._replies.fail(turn, ErrorCode.NO_HOST, Outcome.NOT_APPLIED, message)
             return
+        if activation is None and may_replace_state(definition, self._kernel):
+            self._unplaced.wait_until_deadline(turn, now_ns)
+            return
         if activation is None:
             activation = self._lifecycle.activate(definition, host, now_ns=now_ns, is_lazy=True)
         if activation is None:
@@ -546,7 +549,10 @@ class Router:
     def awaits_state(self, definition: ActorDefinition) -> bool:
         """Whether an actor is not active, and only a client may activate it before this node has its first state."""
         lifecycle = self._lifecycle
-        return must_wait(definition, lifecycle.state_wait) and definition.address not in lifecycle.activations
+        return (
+            must_wait(definition, lifecycle.state_wait, self._kernel)
+            and definition.address not in lifecycle.activations
+        )
 
     def owns(self, address: ActorAddress) -> bool:
         """Whether this node has a host for an actor, and rendezvous hashing picks this node to run it."""
@@ -587,7 +593,9 @@ class Router:
         )
 
     def _absence_note(self, address: ActorAddress) -> str:
-        """Returns `Lease.absence_note` for a single-writer actor, and nothing for one that needs no majority."""
+        """Returns why a joining node holds calls back, or else `Lease.absence_note` for a single-writer actor."""
+        if self._kernel.missing_state:
+            return f" ({self._kernel.missing_state})"
         declared = self._instances.described(declared_as(address))
         if declared is None or declared.state is not StateKind.OPAQUE or declared.is_available:
             return ""

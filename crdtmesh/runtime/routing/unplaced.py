@@ -65,6 +65,12 @@ class Unplaced:
         self._timers.arm_by(TimedTask.RETRY, again_ns)
         return True
 
+    def wait_until_deadline(self, turn: Turn, now_ns: int) -> None:
+        """Schedules the next attempt to route a call, however long it has waited."""
+        if turn.place_until_ns:
+            turn.place_until_ns = max(turn.place_until_ns, now_ns + PLACE_WAIT_NS // 2)
+        self.wait(turn, now_ns)
+
     def due(self, now_ns: int) -> list[Turn]:
         """Removes and returns the calls whose next attempt is due, skipping calls that have ended."""
         turns = []

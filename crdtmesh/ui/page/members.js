@@ -20,11 +20,13 @@ const plural = (count, noun) => `${count.toLocaleString("en")} ${noun}${count ==
 const listed = (names) => names.slice(0, NAMED_MAX).join(", ") + (names.length > NAMED_MAX ? ` and ${names.length - NAMED_MAX} more` : "");
 
 /** Returns the {tone, title, text} that describe how many of the voters may still fail. */
-function verdictOf({ voters, may_be_away: mayFail, is_lost: isLost }, unavailable, lacksLinks) {
+function verdictOf({ voters, missing, may_be_away: mayFail, expected_nodes: expected = 0, is_lost: isLost }, unavailable, lacksLinks) {
   const available = voters.length - unavailable.length;
-  const spare = mayFail - unavailable.length;
+  const majority = Math.floor(Math.max(voters.length, expected) / 2) + 1;
+  // `mayFail` leaves out the voters with new disks, of which gossip may not know yet.
+  const spare = Math.min(available - majority, mayFail - missing.length);
   const counts = `${available} of ${plural(voters.length, "voter")} ${available === 1 ? "is" : "are"} available`;
-  const needed = `${counts}, and a majority needs ${isLost && spare >= 0 ? "more" : voters.length - mayFail}.`;
+  const needed = `${counts}, and a majority needs ${isLost && spare >= 0 ? "more" : majority}.`;
   if (!voters.length) return { tone: "warn", title: "No voters yet", text: "This node has not formed or joined a mesh." };
   if (isLost || spare < 0) return { tone: "bad", title: "No majority", text: `${needed} Single-writer actors, locks and majority writes are unavailable here.` };
   if (spare && lacksLinks) return { tone: "warn", title: "Links between voters are down", text: `${needed} The mesh may tolerate fewer failures than usual.` };

@@ -1,0 +1,19 @@
+"""One node grows to three, with a fault at each step."""
+
+import pytest
+
+from simulations.joins.growth import CASES, NODES, Case, grow
+
+QUICK = [
+    Case("links", "late_third", ("n1",), 3),
+    Case("has_data", "restart", NODES, 3),
+    Case("has_list", "partition", ("n1",), 0),
+    Case("registers", "restart", ("n1",), 3),
+]
+
+
+@pytest.mark.parametrize(
+    "case", [pytest.param(case, id=str(case), marks=() if case in QUICK else pytest.mark.long) for case in CASES]
+)
+def test_growth_keeps_every_acknowledged_write(case):
+    assert [] == grow(case, seed=CASES.index(case))
