@@ -13,7 +13,8 @@ from tests.kinds.actors import RUNS, SYSTEM, Called
 from tests.kinds.table import FAMILIES
 
 PERIOD_S = 600
-TTL_S = 2 * PERIOD_S
+TTL_S = 2 * PERIOD_S - 0.5
+"""Ends just before an occurrence, because a turn that is running at the expiry would store the state again."""
 
 WAYS_OUT = {
     "single-writer": ("client.delete", "ctx.delete", "expiry"),
