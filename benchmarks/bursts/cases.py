@@ -27,7 +27,7 @@ async def message(folder: Path, count: int) -> list[Reading]:
     async with _cluster(folder) as nodes, _client(nodes) as client:
         await _spawn(nodes, SHELF, count)
         readings = await _measure(nodes, client.publish(SYSTEM, TOPIC, 100))
-        return [Reading("reached", await _count_states(nodes, SHELF), "instances"), *readings]
+        return [Reading("missed", count - await _count_states(nodes, SHELF), "instances"), *readings]
 
 
 async def timers(folder: Path, count: int) -> list[Reading]:
@@ -36,7 +36,7 @@ async def timers(folder: Path, count: int) -> list[Reading]:
         await _spawn(nodes, DEVICE, count)
         await _pass_night(nodes)
         readings = await _measure(nodes, asyncio.sleep(3))
-        return [Reading("ran", await _count_states(nodes, DEVICE), "instances"), *readings]
+        return [Reading("missed", count - await _count_states(nodes, DEVICE), "instances"), *readings]
 
 
 async def expiry(folder: Path, count: int) -> list[Reading]:

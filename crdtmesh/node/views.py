@@ -190,6 +190,8 @@ def warnings_of(
         hours = (wall_clock_ms() - since_ms) // _HOUR_MS
         if hours or messages > COUNT_MAX // 2:  # longer than a restart takes, or approaching the limit
             yield Condition.LISTENER_AWAY.says(actor=str(actor), messages=messages, hours=hours)
+    if overflowed := engine.runtime.overflowed_messages():
+        yield Condition.BACKLOG_OVERFLOWED.says(count=overflowed)
     yield from _actor_warnings(engine)
     yield from (Condition.EXPIRY_STOPPED.says(template=str(each)) for each in engine.runtime.stopped_expiries())
     yield from _init_warnings(engine, bootstrapper)

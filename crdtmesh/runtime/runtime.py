@@ -315,6 +315,7 @@ class Runtime:
             for definition in definitions:
                 self._lifecycle.activate_eagerly(definition, now_ns=now_ns)
         self._scheduler.declared(definitions)
+        self._router.targets_changed()
         self.jobs.owners_changed()
         self._kernel.emit(OffersChanged())
 
@@ -606,6 +607,7 @@ class Runtime:
         self._routes.up(peer)
         self.publishing.peer_up()
         self._rights.peer_up(peer)
+        self._router.targets_changed()
 
     def peer_down(self, peer: str) -> None:
         """Handles the loss of a link. Calls already sent to the peer fail with `peer_lost`; others are routed again.
@@ -698,7 +700,7 @@ class Runtime:
         self._channels.names_changed()
         self._channels.offers_changed()
         self._lifecycle.owners_changed()
-        self._router.pacer.owners_changed()
+        self._router.targets_changed()
         self._scheduler.owners_changed()
         self.jobs.owners_changed()
 

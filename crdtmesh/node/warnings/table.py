@@ -85,6 +85,10 @@ class Condition(Enum):
     STREAMS_FULL = _Row(
         "{most} HTTP streams are open, so further streams are refused with 429: spread the pages over more nodes",
     )
+    BACKLOG_OVERFLOWED = _Row(
+        "plain messages for large topics ({count}) have reached no actor, because this node's backlog was full: "
+        "publish more slowly. Shown for an hour",
+    )
     LISTENER_AWAY = _Row(
         "{messages} durable messages wait for {actor!r:.128}, which has no host on any node, the oldest for {hours} h. "
         "The oldest are dropped above 200,000 or 64 MiB, and after 30 days. If the subscriber is gone permanently: "

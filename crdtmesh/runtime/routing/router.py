@@ -639,6 +639,13 @@ class Router:
         """Makes all calls that could not be routed yet due for another attempt now."""
         self._unplaced.hurry(now_ns)
 
+    def targets_changed(self) -> None:
+        """Requeues the paced messages that had no target, which a new call would pass during their backoff."""
+        self.pacer.owners_changed()
+        if any(turn.place_until_ns and _is_paced(turn) for turn in self._live.values()):
+            self.hurry(now_ns=self._kernel.now_ns)
+            self.retry(now_ns=self._kernel.now_ns)
+
     def resume_tasks(self) -> None:
         """Resumes the activations whose next turn had to wait for this node to catch up.
 

@@ -241,6 +241,17 @@ def test_nothing_passes_a_waiting_message(follower, waits_at):
     assert [b"first", b"second"] == handled(host, a, b)[last]
 
 
+def test_call_does_not_pass_a_message_that_has_waited_for_a_host():
+    node, host = alone()
+    last = spawn(node)[-1]
+    publish(node, b"first")
+    node.lose(host)
+    passes(node, count=6)
+    host = node.connect(template())
+    node.call(last, "echo", b"second")
+    assert [b"first", b"second"] == handled(host, node)[last]
+
+
 def test_direct_update_does_not_pass_a_waiting_message():
     node, host = alone(template(type_name="ORSet"))
     key = EntryKey(SYSTEM, state_key(spawn(node)[-1]), "ORSet")
