@@ -31,6 +31,7 @@ NODES: Final = ("n1", "n2", "n3")
 _TRANSFER_S: Final = 4
 _OUTAGE_S: Final = 12
 _TIMEOUT_S: Final = 2.0
+_COMMIT_S: Final = 0.05
 _STEP_S: Final = 0.0005
 _TOPIC: Final = "sales"
 
@@ -136,6 +137,8 @@ def grow(case: Case, seed: int) -> list[str]:
         story.expected_nodes = case.expected_nodes
         story.start(*(NODES[1:2] if case.fault == "late_third" else NODES[1:]))
         _await_step(story, case.step)
+        if case.step == "links":  # until that is on its disk, a new node cannot know of the cluster after a restart
+            story.run.advance(_COMMIT_S)
         _disrupt(story, case, partial(play, story.run, shop.sell))
         violations = story.finish()
         story.run.advance(_OUTAGE_S)
