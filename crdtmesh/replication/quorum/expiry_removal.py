@@ -7,7 +7,7 @@ a delay if the entry still exists. A duplicate removal is harmless. Driven by `R
 from typing import Final
 
 from crdtmesh.common.entry_keys import INSTANCE_SEPARATOR
-from crdtmesh.common.pacing import STARTS_PER_PASS_MAX
+from crdtmesh.common.pacing import expiry_budget
 from crdtmesh.replication.agreement.registers import REGISTER_TYPE
 from crdtmesh.replication.kernel import Kernel
 from crdtmesh.replication.outputs import EntryKey
@@ -42,12 +42,18 @@ class ExpiryRemoval:
         self._voters = voters
         self._polls = polls
         self._updates = updates
+        self._expiring_count: int | None = None  # the entries with an expiry time at the end of the last tick
         self.count = 0
 
     def tick(self, wall_ms: int) -> None:
         """Hides expired entries from readers, and removes the entries and operation ids whose removal is due."""
-        expiry = self._expiry
         self._polls.tick(wall_ms)
+        created_count = 0 if self._expiring_count is None else len(self._expiry) - self._expiring_count
+        self._check_due(expiry_budget(created_count), wall_ms)
+        self._expiring_count = len(self._expiry)
+
+    def _check_due(self, instances_max: int, wall_ms: int) -> None:
+        expiry = self._expiry
         instance_count = 0
         for _ in range(_PER_TICK_MAX):
             key = expiry.pop_due(wall_ms)
@@ -57,7 +63,7 @@ class ExpiryRemoval:
             if expires_ms is not None:
                 self._check_entry(key, expires_ms, wall_ms)
                 instance_count += INSTANCE_SEPARATOR in key.key
-                if instance_count == STARTS_PER_PASS_MAX:
+                if instance_count == instances_max:
                     return
             elif ids_rest_ms is not None:
                 self._check_ids(key, ids_rest_ms, wall_ms)

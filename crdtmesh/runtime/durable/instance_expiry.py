@@ -40,7 +40,7 @@ from typing import Final, NamedTuple
 
 from crdtmesh.common.entry_keys import DEADLINE_PREFIX, INSTANCE_SEPARATOR
 from crdtmesh.common.keyed_heap import KeyedHeap
-from crdtmesh.common.pacing import LOADS_MAX, STARTS_PER_PASS_MAX
+from crdtmesh.common.pacing import LOADS_MAX, STARTS_PER_PASS_MAX, expiry_budget
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.agreement.lifetime import UNLIMITED, Lifetime
 from crdtmesh.replication.errors import ReplicationError
@@ -77,8 +77,8 @@ FALLBACK_NS: Final = 10_000_000_000
 # The monotonic clock stops while a machine sleeps, so a distant deadline is compared with the wall clock this often.
 _WAIT_MS_MAX: Final = 3_600_000
 
-# The instances that are searched or queued at a time, which takes a few milliseconds, and the pause between such
-# batches. `common.pacing` limits the checks.
+# The instances that are reviewed or queued at a time, which takes a few milliseconds, and the pause between such
+# batches. `common.pacing` limits the search and the checks.
 _SLICE: Final = 128
 _PAUSE_NS: Final = 3_000_000
 
@@ -138,6 +138,7 @@ class InstanceExpiry:
         # An instance stays here only until its check, or while it has no state. Its state's key identifies it.
         self._checks: KeyedHeap[EntryKey] = KeyedHeap()
         self._reading: set[EntryKey] = set()
+        self._created_count = 0  # the instances with a ttl that this node has created since the last tick
         # The instances whose deadline was removed while their template has no ttl. Each stays until its check.
         self._ended: set[EntryKey] = set()
         self._undated = ParkedChecks(lambda _: self._can_date())
@@ -175,6 +176,7 @@ class InstanceExpiry:
     def _created(self, instance: ActorAddress) -> None:
         state = self._state_of(instance)
         if state is not None and (ttl_ms := self._replica.lifetimes.ttl_of(state)):
+            self._created_count += 1
             self._deadlines.store(instance, self._deadline_after(ttl_ms, state))
         elif self._deadlines.has_only_tombstone(instance):
             self.forget(instance)
@@ -346,15 +348,18 @@ class InstanceExpiry:
         if self._unreviewed is not None:
             self._review(list(islice(self._unreviewed, _SLICE)))
         if self._unsearched is not None:
-            keys = list(islice(self._unsearched, _SLICE))
-            if len(keys) < _SLICE:
+            keys = list(islice(self._unsearched, STARTS_PER_PASS_MAX))
+            if len(keys) < STARTS_PER_PASS_MAX:
                 self._unsearched = None
             for key in keys:
                 self.changed(key)
         for parked in self._parked:
             for state in parked.take(_SLICE):
                 self._queue(state)
-        for state in self._checks.pop_due(now_ns, min(STARTS_PER_PASS_MAX, LOADS_MAX - len(self._reading))):
+        budget = expiry_budget(self._created_count)
+        self._created_count = 0
+        free_reads = max(0, max(budget, LOADS_MAX) - len(self._reading))
+        for state in self._checks.pop_due(now_ns, min(budget, free_reads)):
             self._check(state, is_confirmed=False)
 
     def next_ns(self) -> int | None:

@@ -1,11 +1,10 @@
 """The work that a node starts by itself for many instances: how much at once, in which order, and what ends it."""
 
 from collections import Counter
-from itertools import pairwise
 
 import pytest
 
-from crdtmesh.common.pacing import LOADS_MAX, STARTS_PER_PASS_MAX
+from crdtmesh.common.pacing import ENDS_PER_PASS, LOADS_MAX, STARTS_PER_PASS_MAX
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress, state_key
 from crdtmesh.runtime.definition import Channel, Kind
@@ -136,19 +135,46 @@ def test_durable_messages_of_one_batch_do_not_depend_on_the_number_of_instances(
     assert 0 < max(started) <= STARTS_PER_PASS_MAX
 
 
-@pytest.mark.parametrize("count", [200, 2_000])
-def test_expiry_of_one_pass_does_not_depend_on_the_number_of_instances(count):
-    node, _ = alone(template(type_name="PNCounter", ttl_ms=60_000, channels=()))
-    instances = spawn(node, count)
+def expired(count):
+    """Returns a node that has just begun to expire all its instances, and these instances."""
+    node, _ = alone(*(template(name, "PNCounter", ttl_ms=60_000, channels=()) for name in ("shelf", "cart")))
+    instances = spawn_with_states(node, count, "shelf")
+    node.advance(1_000)
+    passes(node, count=count // ENDS_PER_PASS)  # checks the new instances
+    node.advance(HOUR_MS)
+    return node, instances
+
+
+def spawn_with_states(node, count, parent):
+    instances = spawn(node, count, parent)
     for instance in instances:
         node.update(EntryKey(SYSTEM, state_key(instance), "PNCounter"), "increment", 1)
-    node.advance(HOUR_MS)
-    assert STARTS_PER_PASS_MAX == node.replica._removal.count
-    recorded = [count]
-    for _ in range(4):
-        recorded.append(sum(map(node.runtime.instances.is_recorded, instances)))
-        node.advance(1_000)
-    assert STARTS_PER_PASS_MAX == max(before - after for before, after in pairwise(recorded))
+    return instances
+
+
+def expired_by_one_pass(node, instances):
+    """Returns how many states the next pass removes, and how many instances it ends."""
+    removed = node.replica._removal.count
+    recorded = sum(map(node.runtime.instances.is_recorded, instances))
+    node.advance(1_000)
+    return node.replica._removal.count - removed, recorded - sum(map(node.runtime.instances.is_recorded, instances))
+
+
+@pytest.mark.parametrize("count", [200, 2_000])
+def test_expiry_of_one_pass_does_not_depend_on_the_number_of_instances(count):
+    node, instances = expired(count)
+    removed, ended = zip(*(expired_by_one_pass(node, instances) for _ in range(4)), strict=True)
+    assert ENDS_PER_PASS == max(removed)
+    assert ENDS_PER_PASS == max(ended)
+
+
+def test_expiry_keeps_up_with_new_instances():
+    node, instances = expired(200)
+    passes(node, count=5)
+    spawn_with_states(node, 20, "cart")
+    removed, ended = expired_by_one_pass(node, instances)
+    assert removed > 20
+    assert ended > 20
 
 
 def test_small_topic_starts_all_calls_at_once():
