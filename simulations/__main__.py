@@ -21,7 +21,7 @@ from simulations.planted.mutations import BUGS, TRIES, as_dict, try_all
 from simulations.runs.fresh import TRACES, fresh_command
 from simulations.runs.pace import pace_command
 from simulations.runs.ranges import RangeOptions, Runner, run_range
-from simulations.runs.recording import fixed_command, record_command
+from simulations.runs.recording import fixed_command, open_command, record_command
 from simulations.runs.results import ResultFile, origin
 from simulations.runs.run import RunOptions, RunResult, collect_rarely, plan_of, simulate
 from simulations.runs.seed_range import SeedRange
@@ -122,7 +122,16 @@ def mutations(names: tuple[str, ...], tries: int, jobs: int | None, *, as_json: 
         sys.exit(EXIT_FAILURES)
 
 
-for command in (*COMMANDS, detection_command, fixed_command, fresh_command, pace_command, record_command, show):
+for command in (
+    *COMMANDS,
+    detection_command,
+    fixed_command,
+    fresh_command,
+    open_command,
+    pace_command,
+    record_command,
+    show,
+):
     main.add_command(command)
 
 

@@ -37,6 +37,8 @@ class RecordedRange:
         seeds: how many have run.
         planned: the length that was fixed in advance; 0 if none was.
         failures: for each seed that failed, how it was fixed; empty while it is open.
+        of_checker: the failed seeds whose fault was in a checker or the simulator, and not in the product.
+        symptoms: for open failures, what goes wrong, as the README says it.
         is_compiled: compiled cores ran, whose calls of each other bypass most markers.
     """
 
@@ -49,6 +51,8 @@ class RecordedRange:
     seeds: int
     planned: int = 0
     failures: dict[str, str] = field(default_factory=dict)
+    of_checker: list[str] = field(default_factory=list)
+    symptoms: dict[str, str] = field(default_factory=dict)
     is_compiled: bool = False
     virtual_hours: float = 0.0
     acknowledged: int = 0
@@ -65,11 +69,6 @@ class RecordedRange:
     def is_of_applications(self) -> bool:
         """Whether the seeds drew applications, instead of plans for the simulator."""
         return self.size == APPLICATIONS
-
-    @property
-    def fixed(self) -> int:
-        """The number of failures that are fixed."""
-        return sum(map(bool, self.failures.values()))
 
     def is_resumed_by(self, first_seed: int, found: Origin) -> bool:
         """Whether a run from this seed continues this range, because it has the same code and plans."""
@@ -90,7 +89,9 @@ def write_record(root: Path, record: Record) -> None:
     (root / RECORD).write_text(json.dumps([asdict(each) for each in record], indent=1) + "\n", encoding="utf-8")
     readme = root / "README.md"
     line = re.compile(rf"^.*{re.escape(README_LINK)}.*$", re.MULTILINE)
-    readme.write_text(line.sub(readme_sentence(record), readme.read_text(encoding="utf-8"), count=1), encoding="utf-8")
+    readme.write_text(
+        line.sub(lambda _: readme_sentence(record), readme.read_text(encoding="utf-8"), count=1), encoding="utf-8"
+    )
 
 
 def require_fresh(record: Record, seeds: range, found: Origin, *, of_applications: bool = False) -> None:
@@ -119,7 +120,9 @@ def with_range(record: Record, first_seed: int, found: Origin, report: Report, *
     old = next((each for each in record if each.is_resumed_by(first_seed, found)), None)
     if old is None:
         return [*record, new] if new.seeds else list(record)
-    resumed = replace(new, planned=old.planned, failures=new.failures | old.failures)
+    resumed = replace(
+        new, planned=old.planned, failures=new.failures | old.failures, of_checker=old.of_checker, symptoms=old.symptoms
+    )
     return [resumed if each is old and new.seeds > old.seeds else each for each in record]
 
 
@@ -147,17 +150,33 @@ def rate_bound(seeds: int, failures: int) -> float:
 
 
 def readme_sentence(record: Record) -> str:
-    """Returns the README's summary of all ranges: what ran, how many runs failed, and whether a failure is open."""
+    """Returns the README's summary of all ranges: what ran, how many runs failed and why, and each open failure."""
     runs, applications = (sum(each.seeds for each in ranges) for ranges in _by_kind(record))
-    failed = sum(len(each.failures) for each in record)
-    unfixed = failed - sum(each.fixed for each in record)
-    found = counted(failed, "failure") if failed else "no failure"
-    if unfixed:
-        found += f", of which {unfixed:,} {'is' if unfixed == 1 else 'are'} open"
-    elif failed:
-        found += ", which is fixed" if failed == 1 else ", all of which are fixed"
+    of_product, of_checker = _failure_counts(record)
+    found = f"{counted(of_product, 'failure') if of_product else 'no failure'} of the product"
+    if of_checker:
+        found += f" and {of_checker:,} of a checker"
+    if symptoms := _open_failures(record):
+        found += f". Still open: {'; '.join(symptoms)}"
+    elif of_product or of_checker:
+        found += ". None is open"
     link = f"[simulated runs with injected faults]{README_LINK}"
     return f"For this release, {runs:,} {link} and {applications:,} generated applications found {found}."
+
+
+def _failure_counts(record: Record) -> tuple[int, int]:
+    """Returns the numbers of the product's failures, which include all that are not diagnosed, and of the checkers'."""
+    of_checker = sum(len(each.of_checker) for each in record)
+    return sum(len(each.failures) for each in record) - of_checker, of_checker
+
+
+def _open_failures(record: Record) -> list[str]:
+    return [
+        f"{each.symptoms.get(seed, 'a failure that is not diagnosed')} (seed {seed})"
+        for each in record
+        for seed, fix in each.failures.items()
+        if not fix
+    ]
 
 
 def _by_kind(record: Record) -> tuple[Record, Record]:
@@ -175,13 +194,14 @@ def as_markdown(record: Record) -> str:
         f"{100 * rate_bound(each.seeds, len(each.failures)):.2g} %, with {100 * CONFIDENCE:g} % confidence."
         for each in first_attempts(record)
     ]
-    unfixed = [seed for each in record for seed, fix in each.failures.items() if not fix]
+    of_product, of_checker = _failure_counts(record)
     runs, applications = _by_kind(record)
     totals = {
         "runs of the simulator": f"{sum(each.seeds for each in runs):,}",
         "generated applications": f"{sum(each.seeds for each in applications):,}",
-        "failed, by a fault of the product or of a checker": f"{sum(len(each.failures) for each in record):,}",
-        "failing seeds that are not fixed": ", ".join(unfixed) or "none",
+        "failed by a fault of the product": f"{of_product:,}",
+        "failed by a fault of a checker": f"{of_checker:,}",
+        "open failures": "; ".join(_open_failures(record)) or "none",
         **_totals([each for each in record if each.faults]),
     }
     parts = [
@@ -192,12 +212,11 @@ def as_markdown(record: Record) -> str:
             f"[`{RECORD.name}`](../../{RECORD.as_posix()}) lists each range, and the cause of each failure.\n"
         ),
         (
-            "A bound is claimed only for the first range of each kind whose length was planned. It holds for "
-            "their [faults and checks](../internals/simulator.md), not for other faults or for production. "
-            "The table's times, calls and faults are the simulator's.\n"
+            "The results hold for their [faults and checks](../internals/simulator.md), not for other faults or for "
+            "production. The table's times, calls and faults are the simulator's.\n"
         ),
-        *(bounds or ["- No such range is complete."]),
-        "\n| All ranges, at several commits | |\n|---|---|",
+        *(f"{bound}\n" for bound in bounds),
+        "| All ranges | |\n|---|---|",
         *(f"| {name} | {value} |" for name, value in totals.items()),
     ]
     return "\n".join(parts) + "\n"
@@ -224,7 +243,7 @@ def _totals(record: Record) -> dict[str, str]:
         "calls acknowledged": f"{sum(each.acknowledged for each in record):,}",
         "of these, lost although their disks survived": f"{sum(each.lost for each in record):,}",
         "faults": f"{faults.total():,}",
-        "kinds of fault that never happened": "; ".join(absent) or "none",
+        "faults and conditions that no run drew": "; ".join(absent) or "none",
     }
     if not plain:  # compiled cores bypass most markers
         return totals

@@ -3,15 +3,16 @@
 The range may be run in pieces, on one machine or on many, because its results are kept in a file (`results`).
 """
 
+import contextlib
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
 import click
 
 from simulations.runs.ranges import RangeOptions, run_range
-from simulations.runs.record import read_record, readme_sentence, require_fresh, with_range, write_record
+from simulations.runs.record import RecordedRange, read_record, readme_sentence, require_fresh, with_range, write_record
 from simulations.runs.report import Report
 from simulations.runs.results import ROOT, Origin, ResultFile, merge, origin
 from simulations.runs.run import RunOptions
@@ -75,13 +76,31 @@ def record_command(  # noqa: PLR0913 - one parameter for each option of the comm
 @click.command(name="fixed")
 @click.argument("seed", type=int)
 @click.argument("how")
-def fixed_command(seed: int, how: str) -> None:
+@click.option("--checker", "is_of_checker", is_flag=True, help="The fault was in a checker, not in the product.")
+def fixed_command(seed: int, how: str, *, is_of_checker: bool) -> None:
     """Records that the failure of a SEED is fixed. HOW names the cause and the regression test."""
+    with _editing_failure(seed) as failed:
+        failed.failures[str(seed)] = how
+        if is_of_checker and str(seed) not in failed.of_checker:
+            failed.of_checker.append(str(seed))
+
+
+@click.command(name="open")
+@click.argument("seed", type=int)
+@click.argument("symptom")
+def open_command(seed: int, symptom: str) -> None:
+    """Describes the open failure of a SEED. The README quotes the SYMPTOM."""
+    with _editing_failure(seed) as failed:
+        failed.symptoms[str(seed)] = symptom
+
+
+@contextlib.contextmanager
+def _editing_failure(seed: int) -> Iterator[RecordedRange]:
     record = read_record(ROOT)
     failed = next((each for each in record if str(seed) in each.failures), None)
     if failed is None:
         raise click.UsageError(f"the record has no failure of seed {seed}")
-    failed.failures[str(seed)] = how
+    yield failed
     write_record(ROOT, record)
     click.echo(readme_sentence(record))
 

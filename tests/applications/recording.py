@@ -21,7 +21,12 @@ class Recording:
             raise ValueError("the product has changes that are not committed; a record names a commit")
         require_fresh(read_record(ROOT), range(first_seed, first_seed + max(planned, 1)), found, of_applications=True)
         self._range = RecordedRange(
-            commit=found.commit, size=APPLICATIONS, first_seed=first_seed, seeds=0, planned=planned
+            commit=found.commit,
+            size=APPLICATIONS,
+            first_seed=first_seed,
+            seeds=0,
+            planned=planned,
+            is_compiled=found.is_compiled,
         )
 
     def save(self, count: int, failed_seeds: Iterable[int]) -> None:

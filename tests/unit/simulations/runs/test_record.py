@@ -61,7 +61,7 @@ def test_clean_range_hides_no_earlier_failure_and_gets_no_bound(root: Path) -> N
     before, sentence, after = (root / "README.md").read_text().splitlines()
     assert ("before", "after") == (before, after)
     assert sentence.startswith("For this release, 10 ")
-    assert sentence.endswith("found 1 failure, of which 1 is open.")
+    assert sentence.endswith("found 1 failure of the product. Still open: a failure that is not diagnosed (seed 3).")
     assert "| runs of the simulator | 10 |" in as_markdown(read_record(root))
     assert [1, 0] == [each.lost for each in read_record(root)]
     [bound] = bounds(root)
@@ -70,11 +70,18 @@ def test_clean_range_hides_no_earlier_failure_and_gets_no_bound(root: Path) -> N
 
 def test_fixed_failure_is_still_counted(root: Path) -> None:
     record("1:4")
-    assert "not fixed | 3 |" in as_markdown(read_record(root))
+    assert 0 == CliRunner().invoke(recording.open_command, ["3", "a write is lost"]).exit_code
+    assert "Still open: a write is lost (seed 3)." in (root / "README.md").read_text()
     assert 2 == CliRunner().invoke(recording.fixed_command, ["2", "a cause"]).exit_code
     assert 0 == CliRunner().invoke(recording.fixed_command, ["3", "a cause"]).exit_code
-    assert "not fixed | none |" in as_markdown(read_record(root))
-    assert "found 1 failure, which is fixed." in (root / "README.md").read_text()
+    assert "open failures | none |" in as_markdown(read_record(root))
+    assert "found 1 failure of the product. None is open." in (root / "README.md").read_text()
+
+
+def test_fault_of_a_checker_is_counted_apart(root: Path) -> None:
+    record("1:4")
+    assert 0 == CliRunner().invoke(recording.fixed_command, ["3", "a cause", "--checker"]).exit_code
+    assert "found no failure of the product and 1 of a checker." in (root / "README.md").read_text()
 
 
 def test_interrupted_range_is_counted_and_gets_its_bound_only_at_its_planned_end(root: Path) -> None:
@@ -124,7 +131,7 @@ def test_generated_applications_have_their_own_seeds_total_and_bound(root: Path,
     assert 0 == record("5:10").exit_code
     running.save(20, [7])
 
-    assert "and 20 generated applications found 1 failure, of which 1 is open." in (root / "README.md").read_text()
+    assert "and 20 generated applications found 1 failure of the product." in (root / "README.md").read_text()
     assert "| runs of the simulator | 6 |\n| generated applications | 20 |" in as_markdown(read_record(root))
     assert 2 == len(bounds(root))
     with pytest.raises(ValueError, match="24:24 are in the record"):
