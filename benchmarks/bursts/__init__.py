@@ -3,8 +3,8 @@
 `--instances` is their number. Stalls, waits and costs are CPU times of the nodes, so other work on the machine distorts
 them little. `visits` compares a client's visit to a topic beside half as many timers, and beside none.
 
-The nodes run the `crdtmesh` that Python imports. To measure another release, put its folder before this checkout in
-`PYTHONPATH`, set `PYTHONSAFEPATH=1`, and pass `--plain`.
+The nodes run the `crdtmesh` that Python imports. To measure another release, install it with `pip --target`, put that
+folder before this checkout in `PYTHONPATH`, set `PYTHONSAFEPATH=1`, and pass `--plain`.
 """
 
 from collections.abc import Iterator
