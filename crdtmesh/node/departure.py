@@ -235,8 +235,10 @@ async def remove_member(removals: Removals, membership: Membership, name: str, *
     engine.runtime.refuse_if_departing()
     if engine.replica.voter_list().voters == (name,) and not is_forced:
         removals.voters.caught_up(MESH_SYSTEM)  # this node registers, and then survives as one of two voters
+    # Under `voters_max` or `votes = false` it has not registered, and only a replacement can end its join.
+    is_only_source = engine.replica.first_fetch.is_active and engine.replica.voter_list().voters == (name,)
     try:
-        systems = removals.voters.replace(name) if is_forced else await removals.remove_lost(name)
+        systems = removals.voters.replace(name) if is_forced or is_only_source else await removals.remove_lost(name)
     except LevelUnreached:
         majority = views.majority_view(engine.replica, views.reached(engine, removals.voters.node))
         raise MajorityMissing(views.removal_refused(name, majority)) from None

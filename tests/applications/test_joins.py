@@ -109,6 +109,27 @@ def test_removal_of_the_source_at_one_node_ends_all_waits_with_a_warning(node, e
     simulate(scenario)
 
 
+@pytest.mark.parametrize("settings", [{"votes": False}, {"voters_max": 3}])
+def test_node_that_does_not_register_by_itself_replaces_its_removed_source(settings):
+    async def scenario(cluster, machines):
+        await machines.retire("n3")
+        machines.add("n3", voters_max=settings.get("voters_max"))
+        await until(machines, lambda: machines.is_ready("n3"))
+        await machines.fill(6)
+        machines.add("n1", **settings)
+        await machines.wait(0.1)
+        await until(machines, lambda: voters_at(machines, "n1"), 0.005)
+        cluster.crash("n3")
+        await machines.wait(20)
+        assert "the transfer from 'n3' was interrupted" in await warnings_at(cluster, "n1")
+
+        await cluster.client("n1").remove_member("n3")
+        await until(machines, lambda: machines.is_ready("n1"))
+        assert ["new"] == await cluster.client("n1").invoke("shop", "account", "add", "new")
+
+    simulate(scenario)
+
+
 def test_status_names_the_remedy_if_the_founder_dies_as_the_new_nodes_register():
     async def scenario(cluster, machines):
         await cluster.client("n3").invoke("shop", "account", "add", "old")

@@ -198,6 +198,8 @@ class Bootstrapper:
 
     def go_on_without(self, name: str) -> None:
         """Stops waiting for a member or the inviter that an operator has declared permanently gone."""
+        if self._members.names == {name} and self._engine.replica.voter_list().majority == 1:
+            self._lacks_state = False  # no member is left to catch up with
         self._members.discard(name)
         if name == self._invitation.by:
             self._invitation.forget()
