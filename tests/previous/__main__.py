@@ -65,6 +65,8 @@ def unpack(folder: Path) -> None:
     _replace_sdks(folder)
     # A test installs from the checkout's git URL, and must get today's product too. The clone borrows its objects.
     subprocess.run(["git", "clone", "--quiet", "--bare", "--shared", str(ROOT), str(folder / ".git")], check=True)
+    # `go build` runs `git status`, which fails in a bare repository.
+    subprocess.run(["git", "-C", str(folder), "config", "core.bare", "false"], check=True)
     for name in ("corrected_tests.py", "differences.toml", "moved_names.py", "planted_check.py"):
         shutil.copy(HERE / name, folder)
 
