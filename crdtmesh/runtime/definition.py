@@ -40,6 +40,9 @@ __all__ = [
 STATE_TYPE_PREFIX: Final = "crdtmesh.v1."
 """A `state_type` with this prefix names a CRDT. The rest is the type's name in `crdtmesh.crdts.registry`."""
 
+DEFAULT_ACTION: Final = "receive"
+"""The action that a message runs if neither the message nor the subscription names an action."""
+
 FOLD_ACTION: Final = "crdtmesh.fold"
 """The internal action that makes a host replay an actor's oldest events into a snapshot of its state.
 

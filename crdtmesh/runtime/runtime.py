@@ -777,6 +777,7 @@ class Runtime:
         for address in self._lifecycle.active_instances(*gone):
             if not self.instances.is_recorded(address):
                 self._scheduler.end(address)
+                self._expiry.record_removed(self._lifecycle.activations[address])
                 self._lifecycle.forgotten(address)
 
     def answered(self, event: TicketEvent) -> None:

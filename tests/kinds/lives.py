@@ -31,6 +31,11 @@ class Living(Called):
     async def work(self, ctx, duration_s: float):
         await asyncio.sleep(duration_s)
 
+    @action
+    async def add_slowly(self, ctx, duration_s: float):
+        await asyncio.sleep(duration_s)
+        self.add(ctx)
+
     @timer(every=PERIOD_S)
     def on_timer(self, ctx):
         RUNS[ctx.ref, "timer"] += 1
@@ -114,10 +119,10 @@ def all_instances():
     return [*called, *spawned, *restored, Instance("CRDT", "revival", "expiry")]
 
 
-def system_of(instances):
+def system_of(instances, *, has_ttls=True):
     system = System(SYSTEM)
     for parent, instance in {each.parent: each for each in instances}.items():
-        ttl = {"ttl": TTL_S} if instance.way_out == "expiry" else {}
+        ttl = {"ttl": TTL_S} if has_ttls and instance.way_out == "expiry" else {}
         system.actor(parent, unnamed=True, **FAMILIES[instance.family], **ttl)(Living)
     return system
 

@@ -1,11 +1,12 @@
 """The timers, schedules and subscriptions of each kind of actor after a restart, a release, a stop or a deletion."""
 
 import asyncio
+from contextlib import suppress
 from typing import NamedTuple
 
 import pytest
 
-from crdtmesh.sdk import CallError
+from crdtmesh.sdk import CallError, PeerLost, timer
 from tests.kinds.actors import PERIOD_S, RUNS, SYSTEM, Called, Subject, release, simulate, triggered
 from tests.kinds.lives import TTL_S, Instance, all_instances, survey, system_of
 from tests.kinds.table import KINDS, Kind
@@ -237,3 +238,77 @@ def test_spawn_of_an_expired_instance_that_is_still_listed_lasts_for_a_ttl(spawn
         assert {} == await survey(cluster, instances)
 
     simulate(scenario, system_of(instances), nodes=3)
+
+
+@pytest.mark.slow
+def test_spawn_of_an_expired_instance_lasts_after_a_release_has_removed_the_ttl():
+    instance = Instance("single-writer", "call", "expiry")
+
+    async def scenario(cluster):
+        client = cluster.client("n3")
+        await instance.begin(client)
+        almost_expired = asyncio.ensure_future(asyncio.sleep(TTL_S - 15))
+        for node in cluster.names:
+            cluster.restart(node, system_of([instance], has_ttls=False))
+            await cluster.recover()
+        await almost_expired
+        cluster.partition("n3")
+        await cluster.advance(25)
+        await instance.request(client.spawn)
+        await cluster.advance(15)
+        cluster.heal()
+        assert whole([instance]) == await survey(cluster, [instance])
+
+    simulate(scenario, system_of([instance]), nodes=3)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("deleter", ["n1", "n2"])
+@pytest.mark.parametrize("calls", [1, 2], ids=["running", "running and queued"])
+def test_instance_that_is_deleted_during_a_writing_call_ends_or_returns_whole(deleter, calls):
+    instances = [each for each in all_instances() if each.is_stateful and each.way_out == "client.delete"]
+
+    async def add(client, instance, duration_s):
+        with suppress(PeerLost):  # another node's deletion preempts a single-writer turn
+            await instance.request(client.invoke, "add_slowly", duration_s)
+
+    async def delete_during_calls(cluster, instance):
+        client = cluster.client("n1")
+        await instance.begin(client)
+        await instance.request(client.invoke, "count")
+        requests = [asyncio.ensure_future(add(client, instance, 2))]
+        await asyncio.sleep(0.5)
+        requests.append(asyncio.ensure_future(instance.end(cluster.client(deleter))))
+        await asyncio.sleep(0.5)
+        await asyncio.gather(*requests, *[add(client, instance, 0) for _ in range(calls - 1)])
+
+    async def scenario(cluster):
+        await asyncio.gather(*[delete_during_calls(cluster, each) for each in instances])
+        found = await survey(cluster, instances)
+        assert found
+        assert {each: each.parts | {"state"} for each in found} == found
+
+    simulate(scenario, system_of(instances), nodes=3)
+
+
+class Poller(Called):
+    @timer(every=1)
+    async def poll(self, ctx):
+        await asyncio.sleep(2)
+        self.add(ctx)
+
+
+@pytest.mark.slow
+def test_write_of_a_running_timer_does_not_create_a_deleted_instance_again():
+    kinds = [Kind(family, is_instance=True) for family in ("single-writer", "CRDT")]
+
+    async def scenario(cluster):
+        for node in cluster.names:
+            for kind in kinds:
+                await Subject(cluster.client("n1"), kind).invoke("add")
+                await asyncio.sleep(4.5)
+                await Subject(cluster.client(node), kind).request("delete")
+            await asyncio.sleep(30)
+            assert [] == await cluster.client(node).instances(SYSTEM)
+
+    simulate(scenario, release(Poller, kinds), nodes=3)

@@ -22,10 +22,9 @@ from crdtmesh.edge.grpc_api.tasks import companion
 from crdtmesh.edge.unary_calls import PendingCalls
 from crdtmesh.engine.engine import Engine
 from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.runtime.definition import ActorDefinition, Channel, check_definitions, check_name
+from crdtmesh.runtime.definition import DEFAULT_ACTION, ActorDefinition, Channel, check_definitions, check_name
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import NOOP_URL, STATE_CHANGED, CallExtra, TurnColumns, turn_failure
-from crdtmesh.runtime.messaging.channels import DEFAULT_ACTION
 from crdtmesh.runtime.workflow import Broadcast
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 

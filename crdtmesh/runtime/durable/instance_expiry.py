@@ -67,6 +67,7 @@ from crdtmesh.runtime.registry.template_ttls import declared_ttls
 from crdtmesh.runtime.routing.peers import PeerCalls
 from crdtmesh.runtime.state.linearizable_registers import is_nothing
 from crdtmesh.runtime.state.opaque_state import SIBLINGS_TYPE, current
+from crdtmesh.runtime.turns.surviving_writes import has_state_from_call
 
 CHECK_NS: Final = 1_000_000_000
 """The delay of a check at the voter that hashing picks. Changes within it share one check."""
@@ -139,7 +140,7 @@ class InstanceExpiry:
         self._checks: KeyedHeap[EntryKey] = KeyedHeap()
         self._reading: set[EntryKey] = set()
         self._created_count = 0  # the instances with a ttl that this node has created since the last tick
-        # The instances whose deadline was removed while their template has no ttl. Each stays until its check.
+        # The instances that have ended while no lifetime may queue a check of their state. Each stays until its check.
         self._ended: set[EntryKey] = set()
         self._undated = ParkedChecks(lambda _: self._can_date())
         self._without_majority = ParkedChecks(lambda _: kernel.lease.is_current)
@@ -210,7 +211,15 @@ class InstanceExpiry:
 
     def _has_ended(self, state: EntryKey) -> bool:
         """Whether an instance only awaits its removal. A spawn renews its deadline, while the old state remains."""
-        return self._has_lapsed(state) and not self._has_open_deadline(state)
+        return self._has_lapsed(state) and not self._has_open_deadline(state) and not self._outlives(state)
+
+    def _outlives(self, state: EntryKey) -> bool:
+        """Whether an instance was spawned after its state expired, by a release without a ttl, and so never ends."""
+        instance, expires_ms = address_of(state.system, state.key), self._replica.expires_ms(state)
+        if expires_ms is None or self._state_of(instance) is not None or self._is_removal_marker(state):
+            return False
+        recorded_ms = self._instances.recorded_ms(instance)
+        return recorded_ms is not None and expires_ms <= recorded_ms
 
     def _has_open_deadline(self, state: EntryKey) -> bool:
         deadline = self._deadlines.of(address_of(state.system, state.key))
@@ -252,6 +261,13 @@ class InstanceExpiry:
         assert activation.key is not None
         if self._is_removal_marker(activation.key):
             self._take(_Step.END, activation.definition.address, activation.key)
+
+    def record_removed(self, activation: Activation) -> None:
+        """Queues a check of an active instance that was deleted, if a call's write may have survived that."""
+        if has_state_from_call(self._replica, activation) and self._instances.has_stored_state(activation):
+            assert activation.key is not None
+            self._ended.add(activation.key)
+            self._queue(activation.key)
 
     def _is_removal_marker(self, state: EntryKey) -> bool:
         entry = self._replica.written(state) if state.type_name == OPAQUE_TYPE else None
@@ -474,7 +490,7 @@ class InstanceExpiry:
         if not is_recorded and (is_governed or state in self._ended) and replica.peek(state) is not None:
             return None if self._has_lapsed(state) else _Step.RESTORE
         if deadline is None:
-            if is_recorded and is_governed and expires_ms is not None:
+            if is_recorded and is_governed and expires_ms is not None and not self._outlives(state):
                 self._deadlines.store(instance, Deadline(0, expires_ms, state.type_name))
             return None
         return None if expires_ms is not None else self._without_expiry(instance, state, deadline)

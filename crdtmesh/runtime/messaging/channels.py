@@ -23,15 +23,12 @@ from crdtmesh.crdts.core.base import Touched
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress, declared_as
-from crdtmesh.runtime.definition import ActorDefinition, Channel
+from crdtmesh.runtime.definition import DEFAULT_ACTION, ActorDefinition, Channel
 from crdtmesh.runtime.messaging.message_blocks import Group
 from crdtmesh.runtime.messaging.subscribers import Topic
 from crdtmesh.runtime.messaging.subscription_sets import SubscriptionSets
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel
-
-DEFAULT_ACTION: Final = "receive"
-"""The action that a message runs if neither the message nor the subscription names an action."""
 
 # When a subscribing action is renamed, the old and the new name are stored in one string, with this separator. The new
 # name is empty if it is unknown.

@@ -18,9 +18,8 @@ from typing import Final, NamedTuple
 
 from crdtmesh.common.call_metadata import CONSUMER_METADATA
 from crdtmesh.common.levels import NODE_METADATA
-from crdtmesh.runtime.definition import ActorDefinition, Kind, StateKind
+from crdtmesh.runtime.definition import DEFAULT_ACTION, ActorDefinition, Kind, StateKind
 from crdtmesh.runtime.messages import ActorOffer
-from crdtmesh.runtime.messaging.channels import DEFAULT_ACTION
 from crdtmesh.runtime.messaging.message_blocks import Group
 from crdtmesh.runtime.registry.hosts import Hosts
 from crdtmesh.runtime.registry.remote_offers import RemoteOffers

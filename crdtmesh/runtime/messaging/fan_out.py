@@ -5,9 +5,10 @@ from functools import partial
 from typing import Final
 
 from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.definition import DEFAULT_ACTION
 from crdtmesh.runtime.events import MessagesDropped
 from crdtmesh.runtime.messages import CallExtra
-from crdtmesh.runtime.messaging.channels import DEFAULT_ACTION, Channels
+from crdtmesh.runtime.messaging.channels import Channels
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.records import Turn
 from crdtmesh.runtime.routing.pacer import Pacer, Start

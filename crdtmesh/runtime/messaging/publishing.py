@@ -22,7 +22,7 @@ from crdtmesh.crdts.errors import CodecError
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.quorum.lease import FRESH_NS, WANTED_NS, LeaseState
 from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.runtime.definition import Channel
+from crdtmesh.runtime.definition import DEFAULT_ACTION, Channel
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import (
     STATE_CHANGED,
@@ -33,7 +33,7 @@ from crdtmesh.runtime.messages import (
     Operations,
     TurnEffects,
 )
-from crdtmesh.runtime.messaging.channels import DEFAULT_ACTION, Channels, InstanceTopic
+from crdtmesh.runtime.messaging.channels import Channels, InstanceTopic
 from crdtmesh.runtime.messaging.message_batches import MessageBatches
 from crdtmesh.runtime.messaging.message_blocks import packed_trace
 from crdtmesh.runtime.registry.kernel import Kernel

@@ -330,6 +330,8 @@ class Activation:
             yet, or the activation only serves to truncate a history.
         needs_init: its init action is postponed until a call is accepted.
         has_changed_state: one of its turns has changed the state, so a failed init action is not retried.
+        written_action: the action of the last turn that has changed the state (`turns.surviving_writes`).
+        written_version: the version of a CRDT state after that turn.
         deferred_init: the changes of its init action, while they wait for a successful call (`turns.first_calls`).
         has_lost_state: its instance may have ended since its last turn began (`turns.restarts`).
         resolves: the actor has a `resolve` action, which receives the values that lost to a concurrent write.
@@ -398,6 +400,8 @@ class Activation:
         "view",
         "window_max",
         "write_level",
+        "written_action",
+        "written_version",
     )
 
     def __init__(self, definition: ActorDefinition, host: "Host", *, now_ns: int) -> None:
@@ -424,6 +428,8 @@ class Activation:
         self.needs_init = False
         self.has_changed_state = False
         self.has_lost_state = False
+        self.written_action = ""
+        self.written_version = STALE
         self.deferred_init: Operations | None = None
         self.write_level = definition.write_level or (MAJORITY if definition.state is StateKind.OPAQUE else None)
         self.unconfirmed: EventRun | None = None

@@ -16,6 +16,7 @@ from crdtmesh.runtime.registry.phases import TurnKind
 from crdtmesh.runtime.registry.records import STALE, Activation, Turn
 from crdtmesh.runtime.turns.host_copies import state_in_copy
 from crdtmesh.runtime.turns.results import Results
+from crdtmesh.runtime.turns.surviving_writes import was_written_by_call
 from crdtmesh.runtime.turns.watch_calls import misses_instance
 
 
@@ -86,6 +87,14 @@ class FirstCalls:
             return False
         self._kernel.delegate(Need.CREATE, activation, now_ns)
         return True
+
+    def revives(self, activation: Activation, turn: Turn) -> bool:
+        """Whether an applied call has stored a state for an instance that was deleted while the call ran."""
+        instance = activation.definition.address
+        if not instance.parent or not turn.has_written or self._instances.is_recorded(instance):
+            return False
+        is_last_writer = turn.action == activation.written_action
+        return is_last_writer and was_written_by_call(activation) and self._instances.has_stored_state(activation)
 
     def subscribe_during(self, activation: Activation, turn: Turn) -> None:
         """Lets a provisional instance receive the messages that this node publishes until the turn has ended."""

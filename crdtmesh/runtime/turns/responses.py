@@ -102,6 +102,7 @@ class Responses:
                 continue
             if turn.operation_id:
                 self._results.outbox.record_result(turn, type_url, payload, operations)
+            may_have_ended = activation.has_lost_state
             if is_preempted:
                 self._results.refuse_preempted(activation, turn)
             elif activation.key is None:
@@ -109,7 +110,7 @@ class Responses:
             elif not (operations or turn.operation_id) or self._results.apply(
                 activation, turn, operations, wall_ms=self._kernel.wall_ms
             ):
-                if activation.is_provisional:
+                if activation.is_provisional or (may_have_ended and self._first_calls.revives(activation, turn)):
                     self._first_calls.create(activation, turn, now_ns)
                 mark = self._mark(turn, activation.key, now_ns) if turn.operation_id else ""
                 self._results.show(

@@ -156,6 +156,8 @@ class Results:
             return False
         if operations:
             activation.has_changed_state = True
+            activation.written_action = turn.action
+            activation.written_version = result.entry.version
         if result.event is not None:
             turn.has_written = True
             turn.run = result.event
@@ -253,6 +255,7 @@ class Results:
         activation.has_changed_state |= bool(emitted) or (after != before and not is_rewrite)
         if after != before:  # the turn has stored a whole state, even if the previous one expired meanwhile
             activation.has_lost_state = False
+            activation.written_action = turn.action
         if activation.archive is not None:
             check_retention(self._kernel, activation)
         return True
