@@ -16,6 +16,9 @@ import (
 // resembles it. The result is an earlier record whose unknown fields have no clear place, or nil.
 func matchRecords(before, after *record) *record {
 	m := &matching{olds: before.descendants(), news: after.descendants()}
+	for _, old := range m.olds {
+		old.match = nil // a read of the whole state has matched them before
+	}
 	m.pair(before, after)
 	for _, evidence := range []func(*record) trait{contentOf, idOf} {
 		m.forLeftovers(func(olds, news []*record) { m.matchBy(evidence, olds, news) })

@@ -68,7 +68,7 @@ func (o *Opaque[T]) whole() (json.RawMessage, error) {
 	if o.before == nil {
 		return o.known, nil
 	}
-	return withUnknown(o.before, o.Value, o.known)
+	return withUnknown(o.before, o.spelt, o.Value, o.known)
 }
 
 // migrate makes the running turn store the state in this release's format, unless it has that already.

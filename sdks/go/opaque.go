@@ -21,12 +21,14 @@ type Opaque[T any] struct {
 
 	upcasters  []Upcaster
 	typeURL    string
-	text       []byte  // as it is stored
-	known      []byte  // Value before the turn, as this release encodes it
-	before     *record // the structs in Value before the turn; nil unless text has unknown fields or other spellings
-	hasInvalid bool    // text has fields that read as unset; see markInvalid
+	text       []byte    // as it is stored
+	known      []byte    // Value before the turn, as this release encodes it
+	before     *record   // the structs in Value before the turn; nil unless text has unknown fields or other spellings
+	spelt      spellings // those other spellings
+	hasInvalid bool      // text has fields that read as unset; see markInvalid
 	tags       map[string]string
 	nextText   []byte // the changed state, until it is committed
+	nextKnown  []byte // nextText, as this release encodes it
 	rewritten  []byte // what the turn stores even if it changes nothing: a migration, or a generated value
 	isUnloaded bool
 }
@@ -78,18 +80,28 @@ func (o *Opaque[T]) begin() error {
 	}
 	o.before, o.rewritten, o.isUnloaded = nil, nil, false
 	if stored != nil && !bytes.Equal(stored, o.known) {
-		tree := parseJSON(stored, 0)
-		if o.hasInvalid {
-			markInvalid(tree, reflect.TypeFor[T]())
-		}
-		if records := recordsIn(o.Value, o.known, tree); records.firstUnknown() != "" || len(spellingsIn(records)) > 0 {
-			o.before = records
-		}
+		o.findRecords(stored)
 	}
 	if stored != nil && !bytes.Equal(o.text, o.known) && o.hasGenerated() {
 		o.rewritten, err = o.whole()
 	}
 	return err
+}
+
+// findRecords sets before and spelt by comparing Value with the stored JSON after its migration.
+func (o *Opaque[T]) findRecords(stored []byte) {
+	tree := parseJSON(stored, 0)
+	if o.hasInvalid {
+		markInvalid(tree, reflect.TypeFor[T]())
+	}
+	o.before = recordsIn(o.Value, o.known, tree)
+	o.spelt = spellingsIn(o.before)
+	if !bytes.Equal(stored, o.text) { // a name that only an upcaster has written is not a stored spelling
+		maps.DeleteFunc(o.spelt, func(_ fieldKey, name string) bool { return !bytes.Contains(o.text, []byte(`"`+name+`":`)) })
+	}
+	if o.before.firstUnknown() == "" && len(o.spelt) == 0 {
+		o.before = nil
+	}
 }
 
 // hasGenerated reports whether an upcaster or an UnmarshalJSON method has made a value, such as an id, that another
@@ -151,10 +163,11 @@ func (o *Opaque[T]) left() (*wire.ActorState, error) {
 	if isSame && o.rewritten == nil {
 		return state, nil
 	}
+	o.nextKnown = text
 	if isSame {
 		text = o.rewritten
 	} else if o.before != nil {
-		if text, err = withUnknown(o.before, o.Value, text); err != nil {
+		if text, err = withUnknown(o.before, o.spelt, o.Value, text); err != nil {
 			return nil, err
 		}
 	}
@@ -165,10 +178,15 @@ func (o *Opaque[T]) left() (*wire.ActorState, error) {
 
 func (o *Opaque[T]) commit() {
 	o.tags = maps.Clone(o.Tags)
-	if o.nextText != nil {
-		o.typeURL, o.text, o.known = stateTypeURL(len(o.upcasters)), o.nextText, o.nextText
-		o.nextText, o.rewritten = nil, nil
-		o.isUnloaded = o.before != nil // the next turn finds the unknown fields in their new places
+	if o.nextText == nil {
+		return
+	}
+	o.typeURL, o.text, o.known = stateTypeURL(len(o.upcasters)), o.nextText, o.nextKnown
+	o.nextText, o.rewritten = nil, nil
+	// The next turn finds unknown fields in their new places. Spellings need no reload, which would reset Value's caches.
+	o.isUnloaded = o.before != nil && o.before.firstUnknown() != ""
+	if o.before != nil && !o.isUnloaded {
+		o.findRecords(o.text)
 	}
 }
 

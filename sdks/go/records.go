@@ -166,13 +166,12 @@ func (r *record) firstUnknown() string {
 }
 
 // withUnknown returns text, the JSON of a changed state, with the unknown fields and spellings of the state before.
-func withUnknown(before *record, value any, text []byte) ([]byte, error) {
+func withUnknown(before *record, spelt spellings, value any, text []byte) ([]byte, error) {
 	after := recordsIn(value, text, nil)
 	if unclear := matchRecords(before, after); unclear != nil {
 		return nil, unclearPlace(unclear, value, "run crdtmesh actors migrate --drop")
 	}
 	var additions []splice
-	spelt := spellingsIn(before)
 	for _, each := range after.descendants() {
 		additions = append(additions, spelt.splices(each)...)
 		closing, separator := each.written.end()-1, ","
