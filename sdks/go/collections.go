@@ -164,7 +164,7 @@ func (s *Set[T]) Add(element T) {
 	s.index.update(key, data, true)
 }
 
-// Remove removes one element, and reports whether there was one: the exact match, or else one that reads as this struct,
+// Remove removes one element, and reports whether there was one: the exact match, or else one that reads as this value,
 // such as a record that was stored before the struct gained a field.
 func (s *Set[T]) Remove(element T) bool {
 	key, isThere := s.index.find(identity(mustHold(element)), s.now)

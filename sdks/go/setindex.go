@@ -8,17 +8,19 @@ import (
 	"example.com/crdtmesh/internal/wire"
 )
 
-// setIndex finds the elements of a set that read as a struct, but are stored in another form than it would be: with
-// more or fewer fields, or with 3 for 3.0. It is built at the first miss, and then follows each change of the set.
+// setIndex finds the elements of a set that read as a T, but are stored in another form than it would be: a struct
+// with more or fewer fields or with 3 for 3.0, or a UUID as text. It is built at the first miss, and then follows each
+// change of the set.
 type setIndex[T any] struct {
 	building sync.Mutex // a handler may read from several goroutines
-	// keys has the sorted keys of those elements, by the key that their struct would have. It is nil until it is built.
+	// keys has the sorted keys of those elements, by the key that their T would have. It is nil until it is built.
 	keys map[string][]string
 }
 
-// find returns the key of the element that has this key, or else of one that reads as its struct.
+// find returns the key of the element that has this key, or else of one that reads as its T.
 func (x *setIndex[T]) find(key string, elements map[string]*wire.Data) (string, bool) {
-	if _, isThere := elements[key]; isThere || !contentsOf(reflect.TypeFor[T]()).structs {
+	held := contentsOf(reflect.TypeFor[T]())
+	if _, isThere := elements[key]; isThere || !held.structs && !held.ownReaders {
 		return key, isThere
 	}
 	x.building.Lock()
@@ -58,5 +60,16 @@ func (x *setIndex[T]) update(key string, element *wire.Data, isThere bool) {
 // keyAsRead returns the key that an element would have if it were read and added again, or "" if it is not a T.
 func keyAsRead[T any](element *wire.Data) string {
 	defer func() { _ = recover() }() // an unreadable element must not fail the lookup of another
-	return identity(mustHold(mustRead[T](element)))
+	value := mustRead[T](element)
+	if !contentsOf(reflect.TypeFor[T]()).structs && !isOwnJSON(element, &value) {
+		return "" // a lenient enum reads an unknown name as its default, which is another element
+	}
+	return identity(mustHold(value))
+}
+
+// isOwnJSON reports whether an element is what a value's methods write.
+func isOwnJSON(element *wire.Data, value any) bool {
+	stored, _ := marshalJSON(fromData(element)) // without JSON, it equals nothing
+	own, err := marshalJSON(value)
+	return err == nil && isSameJSON(stored, own)
 }

@@ -27,6 +27,14 @@ func TestRemoveTakesTheExactElementAndThenOneThatReadsAsIt(t *testing.T) {
 	}
 }
 
+func TestRemoveFindsAnElementInItsOwnJSONButNotAnUnknownName(t *testing.T) {
+	state := ORSet[colour]()
+	_ = state.load(mustHold([]any{"blue", "purple"}))
+	if !state.Has(2) || !state.Remove(2) || state.Remove(0) || state.Len() != 1 {
+		t.Errorf("expected only purple to stay, got %v", state.now)
+	}
+}
+
 type countedFee struct{ Table int }
 
 var feeReads int
