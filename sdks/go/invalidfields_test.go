@@ -14,6 +14,17 @@ func TestInvalidStoredFieldReadsAsUnsetAndStaysUntilItIsSet(t *testing.T) {
 	t.Run("opaque", checkInvalidFields[*opaque.Payment])
 }
 
+func TestRequestIsReadOnceItsCallerCorrectsTheInvalidField(t *testing.T) {
+	var payment *open.Payment
+	if err := decodePayload(jsonType, wrap([]byte(`{"paidAt":5000}`)), &payment); err == nil {
+		t.Error("expected milliseconds to be refused")
+	}
+	err := decodePayload(jsonType, wrap([]byte(`{"paidAt":"1970-01-01T00:00:05Z"}`)), &payment)
+	if err != nil || payment.GetPaidAt().GetSeconds() != 5 {
+		t.Errorf("expected second 5, got %v, %v", payment, err)
+	}
+}
+
 func checkInvalidFields[M proto.Message](t *testing.T) {
 	const rename = `{"id":"b"}`
 	for _, each := range []struct{ stored, change, expected string }{

@@ -9,6 +9,7 @@ from crdtmesh.replication.levels import voters_key
 from crdtmesh.runtime.durable.retry import UPGRADE_MS_MAX
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import STATE_UNCHANGED, TurnEffects
+from crdtmesh.runtime.turns.open_streams import OPENING_AGE_NS_MAX
 from crdtmesh.runtime.workflow import Invocation, Workflow
 from tests.unit.crdtmesh.runtime.durable.jobs.cluster import Cluster
 from tests.unit.crdtmesh.runtime.durable.jobs.test_jobs import job, node_with_host, submit
@@ -39,6 +40,16 @@ def test_job_whose_outbox_awaits_the_disk_does_not_run_again_when_its_host_leave
     node.is_disk_held = False
     node.sync()
     assert ([], (TYPE_URL, b"done")) == (newer.take(), job(node).answer)
+
+
+def test_job_outlasts_a_new_release_that_would_end_a_stream():
+    node, host = node_with_host()
+    submit(node)
+    (turn,) = host.take()
+    newer = node.connect(definition(ECHO, snapshot_interval_ms=5_000))
+    node.advance(2 * OPENING_AGE_NS_MAX // 1_000_000)
+    host.answer([(turn.number, TYPE_URL, b"report", ())], [])
+    assert ([], (TYPE_URL, b"report")) == (newer.take(), job(node).answer)
 
 
 def test_result_that_arrives_just_before_the_node_drains_is_stored():
