@@ -114,13 +114,12 @@ class Resumed:
         self._open_call = open_call
         self._what = what
         self._hosts_timeout_s = hosts_timeout_s
-        self._failover_timeout_s = max(hosts_timeout_s, patience_s)
+        self._patience_s = patience_s
         self._backoff = Backoff()
         self._call: Any = None
         self._messages: Any = None
         # The error that ended the last call. Cleared when the next call delivers a message.
         self._failure: CallError | None = None
-        self._has_delivered = False
         # For each class of error since then, when it first occurred.
         self._failing_since: dict[type[CallError], float] = {}
 
@@ -146,7 +145,6 @@ class Resumed:
             else:
                 self._backoff.reset()
                 self._failure = None
-                self._has_delivered = True
                 self._failing_since.clear()
                 if warning := getattr(message, "warning", ""):  # only the messages of a state's watch have one
                     warn_once(warning)
@@ -193,10 +191,10 @@ class Resumed:
     def _tolerance_s(self, error: CallError) -> float:
         """Returns for how long attempts that end with this error are repeated."""
         is_resuming = self._failure is not None
-        if isinstance(error, NoHost) and not (is_resuming or self._has_delivered):
-            return 0.0  # the actor had no host to begin with
+        if isinstance(error, NoHost) and not is_resuming:
+            return 0.0  # no host is left that could take over
         if isinstance(error, _FAILOVER):
-            return self._failover_timeout_s
+            return max(self._hosts_timeout_s, self._patience_s)
         return self._hosts_timeout_s if is_resuming and isinstance(error, _AFTERMATH) else 0.0
 
 

@@ -37,7 +37,7 @@ class Engine:
     def woken(self) -> Engine:
         return self
 
-    def spawn(self, _: Any) -> list[Any]:
+    def spawn(self, *_: Any) -> list[Any]:
         if self.looks < 3:
             raise SpawnRefused("no such parent")
         return []
