@@ -28,6 +28,7 @@ from crdtmesh.runtime.durable.projection_gaps import gaps_key
 from crdtmesh.runtime.durable.projection_tracks import tracks_key
 from crdtmesh.runtime.errors import ErrorCode, Outcome, ShuttingDown
 from crdtmesh.runtime.messages import STATE_CHANGED, CallFailure
+from crdtmesh.runtime.messaging.paced_calls import FLUSH_TIMEOUT_MS
 from crdtmesh.runtime.state.history.offsets import PLACE_TYPE, PLACES_MARK
 from crdtmesh.runtime.state.history.reading import EventsLost, entries_of, tail_in
 from crdtmesh.runtime.state.history.rows import ROWS_MARK
@@ -61,19 +62,22 @@ class Removal:
         After a failure, some entries may already be removed, also of later actors. Calling again removes the rest.
         """
         found: list[bool] = []
+        publishers = await self._find_publishers(actors)
         for batch in self._batches(actors):
-            results = await self._delete_together(batch)
+            results = await self._delete_together(batch, publishers)
             for actor in batch:
                 first = results.get(actor)
                 # A node that is near a limit may lack the capacity for a batch, but not for one actor.
                 is_crowded = isinstance(first, CallFailure) and first.code is ErrorCode.LIMIT_REACHED
-                result = await self._delete(actor) if first is None or is_crowded else first
+                result = await self._delete(actor, publishers) if first is None or is_crowded else first
                 if isinstance(result, CallFailure):
                     return result._replace(message=f"actor {actor}: {result.message}")
                 found.append(result)
         return found
 
-    async def _delete_together(self, batch: list[ActorAddress]) -> dict[ActorAddress, bool | CallFailure]:
+    async def _delete_together(
+        self, batch: list[ActorAddress], publishers: Sequence[str]
+    ) -> dict[ActorAddress, bool | CallFailure]:
         """Keeps `_DELETED_AT_ONCE` deletions in flight, and starts none after a failure. Returns their results."""
         waiting = deque(batch)
         results: dict[ActorAddress, bool | CallFailure] = {}
@@ -81,7 +85,7 @@ class Removal:
         async def work() -> None:
             while waiting:
                 actor = waiting.popleft()
-                results[actor] = await self._delete(actor)
+                results[actor] = await self._delete(actor, publishers)
                 if isinstance(results[actor], CallFailure):
                     waiting.clear()
 
@@ -108,8 +112,9 @@ class Removal:
     def _is_projection(self, actor: ActorAddress) -> bool:
         return bool(self._engine.runtime.projections.sources.tracks.active(actor))
 
-    async def _delete(self, named: ActorAddress) -> bool | CallFailure:
+    async def _delete(self, named: ActorAddress, publishers: Sequence[str]) -> bool | CallFailure:
         actor = self._engine.runtime.instances.resolve(named)
+        await self._await_messages(actor, publishers)
         if (failure := await self._fetch(actor)) is not None:
             return failure
         await self._await_record(actor)
@@ -139,6 +144,25 @@ class Removal:
         except (ReplicationError, CommitLost) as error:
             return CallFailure(0, ErrorCode.STORAGE_FAILED, Outcome.UNKNOWN, str(error))
         return found
+
+    async def _find_publishers(self, actors: Sequence[ActorAddress]) -> list[str]:
+        """Returns the peers at which paced messages for these actors may wait."""
+        runtime = self._engine.woken()
+        found: asyncio.Future[list[str]] = asyncio.get_running_loop().create_future()
+        runtime.paced_calls.find_publishers(map(runtime.instances.canonical, actors), found.set_result)
+        return await asyncio.shield(found)  # the runtime sets the result even after a cancellation
+
+    async def _await_messages(self, actor: ActorAddress, publishers: Sequence[str]) -> None:
+        """Waits until an actor has handled the paced messages that were published before its deletion."""
+        paced = self._engine.woken().paced_calls
+        here, at_peers = asyncio.Event(), {peer: asyncio.Event() for peer in publishers}
+        paced.flush(actor, here.set)
+        for peer, flushed in at_peers.items():
+            paced.flush_at(peer, actor, flushed.set)
+        with suppress(TimeoutError):
+            async with asyncio.timeout(FLUSH_TIMEOUT_MS / 1_000):
+                for flushed in (here, *at_peers.values()):
+                    await flushed.wait()
 
     async def _fetch(self, actor: ActorAddress) -> CallFailure | None:
         """Reads a single-writer state from a majority, so that a deletion without one changes nothing."""

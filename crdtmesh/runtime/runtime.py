@@ -49,6 +49,7 @@ from crdtmesh.runtime.messages import (
 from crdtmesh.runtime.messaging.channels import InstanceTopic
 from crdtmesh.runtime.messaging.consumers import with_consumers
 from crdtmesh.runtime.messaging.message_blocks import Group
+from crdtmesh.runtime.messaging.paced_calls import PacedCalls
 from crdtmesh.runtime.messaging.publishing import SPAWN_ACTION
 from crdtmesh.runtime.messaging.subscribers import Topic
 from crdtmesh.runtime.options import RuntimeOptions
@@ -454,6 +455,11 @@ class Runtime:
             if template := self.instances.template_of(actor):
                 subscriptions += self._channels.spawned(instance._replace(parent=template))
         return subscriptions
+
+    @property
+    def paced_calls(self) -> PacedCalls:
+        """The calls of paced messages, for which a deletion waits."""
+        return self._workflows.paced
 
     def drop_plain_messages(self, actor: ActorAddress) -> None:
         """Drops the plain messages that wait here for an actor. The updates that delete it would start them."""

@@ -255,12 +255,15 @@ class Parts:
                 RequestKind.RESERVE_STARTS: pacing.asked,
                 RequestKind.HANDOFF: self.handoffs.asked,
                 RequestKind.MESSAGE: self.workflows.message_received,
+                RequestKind.RELEASE: self.workflows.paced.release_requested,
+                RequestKind.PACED_POLL: self.workflows.paced.polled,
                 RequestKind.CONFLICT: self.commands.conflict_received,
             }
         )
         self.requests.turn_handlers.update(
             {
                 RequestKind.STOP: self.commands.stop_here,
+                RequestKind.FLUSH: self.workflows.paced.flush_requested,
                 RequestKind.SUBSCRIBED: self.publishing.confirm,
                 RequestKind.RIGHTS: exchange.serve,
             }

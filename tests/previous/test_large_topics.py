@@ -21,6 +21,11 @@ class Shelf:
         assert {} == dict(ctx.metadata)
         ctx.state.setdefault("log", []).append(cents)
 
+    @listens("closing")
+    async def close(self, ctx: Context[dict], cents: int) -> None:
+        ctx.state["is_closed"] = True
+        ctx.effect("till", "add", cents)
+
     @timer(every=3_600)
     async def check(self, ctx: Context[dict]) -> None:
         ctx.state.setdefault("log", []).append("checked")
@@ -29,6 +34,14 @@ class Shelf:
     async def reduce(self, ctx: Context[dict], cents: int) -> list:
         ctx.state.setdefault("log", []).append(cents)
         return ctx.state["log"]
+
+
+@system.actor("till", state=dict)
+class Till:
+    @action
+    async def add(self, ctx: Context[dict], cents: int) -> int:
+        ctx.state["cents"] = ctx.state.get("cents", 0) + cents
+        return ctx.state["cents"]
 
 
 async def reduce_all(client) -> list:
@@ -42,6 +55,16 @@ async def test_call_follows_the_earlier_messages(cluster) -> None:
     await client.publish("shop", "prices", 120)
     await client.publish("shop", "prices", 100)
     assert [[120, 100, 80]] * len(NAMES) == await reduce_all(client)
+
+
+@simulated(system, seeds=1)
+async def test_deletion_follows_the_earlier_message(cluster) -> None:
+    client = cluster.client("n1")
+    await client.spawn("shop", *NAMES, parent="shelf")
+    await client.publish("shop", "closing", 1)
+    await client.delete("shop", *reversed(NAMES), parent="shelf")
+    await asyncio.sleep(1)
+    assert len(NAMES) == await client.invoke("shop", "till", "add", 0)
 
 
 @simulated(system, count=1, seeds=1)

@@ -220,6 +220,13 @@ class Channels:
         """Returns the topics for which an instance of a template has a stored subscription."""
         return {each.topic for each in self._of_instances.of_actor(instance)}
 
+    def largest_topic_size(self, actor: ActorAddress) -> int:
+        """Returns the most stored subscriptions that any of an actor's topics has. Complexity: O(its topics)."""
+        channels = (*self.durable.of_actor(actor), *self._of_instances.of_actor(actor))
+        topics = [Topic(actor.system, channel.topic) for channel in channels]
+        sizes = [len(self.durable.of_topic(topic)) + len(self._of_instances.of_topic(topic)) for topic in topics]
+        return max(sizes, default=0)
+
     # --- changes
 
     def names_changed(self) -> None:

@@ -40,7 +40,7 @@ class SubscriptionSets:
         for key in sorted(kernel.replica.keys(MESH_SYSTEM, self._prefix, _TYPE)):
             self.changed(key, WHOLE)
 
-    def of_topic(self, topic: Topic) -> Iterable[Group]:
+    def of_topic(self, topic: Topic) -> Collection[Group]:
         """Returns the subscribers of a topic. An empty action stands for the default action."""
         return self._by_topic.get(topic, {}).values()
 

@@ -18,6 +18,7 @@ from crdtmesh.runtime.events import OneWayCallFailed
 from crdtmesh.runtime.messages import ONE_WAY_TIMEOUT_MS, CallExtra, CallFailure, ChannelMessage
 from crdtmesh.runtime.messaging.channels import Channels
 from crdtmesh.runtime.messaging.fan_out import FanOut
+from crdtmesh.runtime.messaging.paced_calls import PacedCalls
 from crdtmesh.runtime.messaging.route_runner import RouteRunner
 from crdtmesh.runtime.messaging.subscribers import Subscribers, Topic
 from crdtmesh.runtime.registry.kernel import Kernel
@@ -55,6 +56,7 @@ class WorkflowRunner:
         self._requests = requests
         self._router = router
         self.fan_out = FanOut(kernel, channels, router.pacer, self._call_subscriber)
+        self.paced = PacedCalls(router.pacer, requests, replies, channels)
         self._caller = Caller(None, None)
         self._last = 0
         self._done: dict[int, Done] = {}
@@ -205,7 +207,10 @@ class WorkflowRunner:
         number = self.call(
             actor, action, message.type_url, message.payload, extra, now_ns=now_ns, timeout_ms=timeout_ms
         )
-        return self.turn_of(number)
+        turn = self.turn_of(number)
+        if turn is not None and extra.is_paced:
+            self.paced.started(actor, turn)
+        return turn
 
     def send_to_subscribers(self, topic: Topic, message: ChannelMessage, *, now_ns: int) -> None:
         """Sends a message to the subscribed clients on all nodes. Complexity: O(subscribers)."""
@@ -241,7 +246,10 @@ class WorkflowRunner:
             self._notify(failure.id, failure)
 
     def _notify(self, number: int, answer: CallFailure | str, payload: bytes = b"") -> None:
-        self._one_way.pop(number, None)
+        if one_way := self._one_way.pop(number, None):
+            actor, _, extra = one_way
+            if extra.is_paced:
+                self.paced.ended(actor, number)
         if (read := self._reads.pop(number, None)) is not None:
             read(payload)
         done = self._done.pop(number, None)

@@ -60,6 +60,12 @@ class RequestKind(enum.Enum):
     """Is the peer running a task of a single-writer actor? See `durable.handoffs`."""
     MESSAGE = ("\x1fmessage", b"")
     """Delivers a plain message to the peer's clients. The topic is sent as the actor."""
+    PACED_POLL = ("\x1fpaced", b"")
+    """Has the peer published paced messages that have not been handled? See `messaging.paced_calls`."""
+    FLUSH = ("\x1fflush", b"")
+    """Is answered once an actor has handled the peer's paced messages."""
+    RELEASE = ("\x1frelease", b"")
+    """Starts an actor's paced messages. The actor is sent as the caller, so that an earlier release cannot call it."""
     CONFLICT = ("\x1fconflict", b"")
     """Reports that a host has declared one of the peer's actors differently."""
     STOP = (STOP_ACTION, b"")

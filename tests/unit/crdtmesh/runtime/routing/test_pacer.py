@@ -300,6 +300,44 @@ def test_waiting_message_does_not_create_a_deleted_instance_again(waits_at):
     assert 0 == a.runtime.call_count
 
 
+@pytest.mark.parametrize("waits_at", ["sender", "owner"])
+def test_flush_starts_a_message_despite_a_full_lane_and_waits_for_its_handler(waits_at):
+    a, b, host = pair()
+    last = spawn(a)[-1]
+    publish(a)
+    b.is_disk_held = True
+    if waits_at == "owner":
+        passes(a, b)
+    flushed = []
+    a.runtime.paced_calls.flush(last, lambda: flushed.append(last))
+    passes(a, b)
+    assert LOADS_MAX + 1 == b.runtime.active
+    assert [] == flushed
+    b.is_disk_held = False
+    assert MANY == len(handled(host, a, b))
+    assert [last] == flushed
+
+
+def test_peer_flushes_the_message_of_its_publisher():
+    a, b, host = pair()
+    last = spawn(a)[-1]
+    publish(a)
+    b.is_disk_held = True
+    passes(a, b)
+    publishers, flushed = [], []
+    b.runtime.paced_calls.find_publishers([last], publishers.append)
+    b.runtime.paced_calls.flush_at("a", last, lambda: flushed.append(last))
+    passes(a, b)
+    assert LOADS_MAX + 1 == b.runtime.active
+    assert [] == flushed
+    b.is_disk_held = False
+    handled(host, a, b)
+    assert [last] == flushed
+    b.runtime.paced_calls.find_publishers([last], publishers.append)
+    passes(a, b)
+    assert [["a"], []] == publishers
+
+
 # --- ends
 
 
