@@ -177,9 +177,10 @@ class FirstState:
             lacking, listed = self._fetch.progress()
             percent = 100 * (listed - lacking) // max(listed, 1)
             yield Condition.FETCHING.says(names=_listed(sources), percent=percent)
+        elif self._sources.names:
+            yield from (Condition.SOURCE_LOST.says(name=name) for name in self.awaited)
         else:
-            condition = Condition.SOURCE_LOST if self._sources.names else Condition.FOUNDER_AWAITED
-            yield from (condition.says(name=name) for name in self.awaited)
+            yield from (Condition.FOUNDER_AWAITED.says(name=name) for name in self.awaited)
         mesh = self._engine.replica.voter_list()
         joining = sorted(set(names).difference(mesh.voters))
         if joining and mesh.voters and mesh.majority == 1:
