@@ -26,18 +26,14 @@ def test_generated_application_violates_no_rule(name):
     assert history.is_complete
 
 
-@pytest.mark.parametrize("regression", [each for each in REGRESSIONS if not each.is_open], ids=lambda each: each.name)
-def test_program_of_a_fault_violates_no_rule(regression):
+@pytest.mark.parametrize("regression", REGRESSIONS, ids=lambda each: each.name)
+def test_program_of_a_fault_violates_its_rule_only_while_the_fault_is_open(regression):
     violations, history = judge(regression.application)
 
-    assert [] == violations, history.story()
-
-
-@pytest.mark.parametrize("regression", [each for each in REGRESSIONS if each.is_open], ids=lambda each: each.name)
-def test_checker_reports_a_fault_that_is_listed_as_open(regression):
-    violations, history = judge(regression.application)
-
-    assert regression.rule in {violation.rule for violation in violations}, history.story()
+    if regression.is_open:
+        assert regression.rule in {violation.rule for violation in violations}, history.story()
+    else:
+        assert [] == violations, history.story()
 
 
 @pytest.mark.stand_in

@@ -26,13 +26,16 @@ EXTRAS = st.none() | st.builds(
     is_kept=st.just(False),
     guard=st.none(),  # not sent to peers, like the three fields before it
     work=st.just(NO_WORK),  # `work_tagging` puts it into the metadata
+    is_paced=st.just(False),  # likewise
 )
 CALLS = st.tuples(
     NUMBERS, ADDRESSES, NAMES, NAMES, st.binary(max_size=16), st.integers(min_value=0, max_value=(1 << 32) - 1), EXTRAS
 )
 # Between nodes, the other fields of a failure are encoded in the message text, and a raised status is a result.
-FAILURES = st.tuples(NUMBERS, st.sampled_from(ErrorCode), st.sampled_from(Outcome), NAMES).map(
-    lambda fields: CallFailure(*fields)
+FAILURES = st.builds(
+    lambda fields, status: CallFailure(*fields, grpc_status=status),
+    st.tuples(NUMBERS, st.sampled_from(ErrorCode), st.sampled_from(Outcome), NAMES),
+    st.sampled_from(["", "not_found"]),
 )
 JUNK = st.recursive(
     st.none()
