@@ -34,6 +34,7 @@ PARTS = {
 # These compare generated code with the release's own protocol files.
 NOT_OF_BEHAVIOUR = tuple(f"tests/sdks/test_{each}.py::test_the_generated_code_is_fresh" for each in LANGUAGES)
 ORDINARY_PROGRAMS = "tests/previous"
+PLUGINS = ("moved_names", "corrected_tests", "earlier_threads")
 PLANTED_PATHS = ("tests/unit/crdtmesh/testing/test_actors.py",)
 
 
@@ -67,7 +68,7 @@ def unpack(folder: Path) -> None:
     subprocess.run(["git", "clone", "--quiet", "--bare", "--shared", str(ROOT), str(folder / ".git")], check=True)
     # `go build` runs `git status`, which fails in a bare repository.
     subprocess.run(["git", "-C", str(folder), "config", "core.bare", "false"], check=True)
-    for name in ("corrected_tests.py", "differences.toml", "moved_names.py", "planted_check.py"):
+    for name in ("differences.toml", "planted_check.py", *(f"{plugin}.py" for plugin in PLUGINS)):
         shutil.copy(HERE / name, folder)
 
 
@@ -88,8 +89,9 @@ def outcomes(folder: Path, arguments: list[str]) -> dict[Test, str]:
     The output of pytest is not shown, because it reports the listed differences as failures too.
     """
     report, log = folder / "report.xml", folder / "pytest.log"
-    options = ["-q", "--tb=short", "--continue-on-collection-errors", "-o", "junit_family=xunit1", "-p", "moved_names"]
-    options += ["-p", "corrected_tests", *(f"--deselect={test}" for test in NOT_OF_BEHAVIOUR)]
+    options = ["-q", "--tb=short", "--continue-on-collection-errors", "-o", "junit_family=xunit1"]
+    options += [f"-p{plugin}" for plugin in PLUGINS]
+    options += [f"--deselect={test}" for test in NOT_OF_BEHAVIOUR]
     # These tests turn warnings into errors. A program that gets these warnings keeps running, so they must too.
     options += ["-W", "default::crdtmesh.sdk.StateWarning", "-W", "default::crdtmesh.testing.SimulationWarning"]
     command = [sys.executable, "-m", "pytest", *options, f"--junitxml={report}", f"--basetemp={folder / 't'}"]

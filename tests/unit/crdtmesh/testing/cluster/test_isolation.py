@@ -319,10 +319,13 @@ def interpreter_state() -> dict[str, object]:
         "year": datetime.now(UTC).year,
         "random": random.getstate(),
         "collector": gc.isenabled(),
-        "threads": {thread for thread in threading.enumerate() if thread.name.startswith("crdtmesh")},
         "hooks": (sys.get_asyncgen_hooks(), signal.getsignal(signal.SIGURG), asyncio._get_running_loop()),
         "logging": (list(logging.getLogger("crdtmesh").handlers), logging.getLogger("crdtmesh").propagate),
     }
+
+
+def product_threads() -> set[threading.Thread]:
+    return {thread for thread in threading.enumerate() if thread.name.startswith("crdtmesh")}
 
 
 def interrupt() -> None:
@@ -358,10 +361,12 @@ def test_run_leaves_nothing_behind(ending: str) -> None:
             await asyncio.to_thread(interrupt_from_a_thread)
 
     before = interpreter_state()
+    threads = product_threads()
 
     with pytest.raises(KeyboardInterrupt) if "ctrl-c" in ending else contextlib.nullcontext():
         play(test, [running(lambda ctx: time.sleep(3_600))], 0, count=1)
 
     assert before == interpreter_state()
+    assert set() == product_threads() - threads  # idle threads of earlier tests may have ended
     assert late.monotonic is time.monotonic
     assert not os.path.exists("/nonexistent/crdtmesh")
