@@ -22,6 +22,7 @@ from crdtmesh.runtime.events import (
     Advice,
     CallsQueued,
     DefinitionsConflict,
+    EffectRequestedOffline,
     Event,
     EventIdsShared,
     EventWriteNested,
@@ -155,6 +156,8 @@ def _log_advice(event: Advice) -> None:
         logs.event(_LOG, logging.WARNING, "actor.nested_remote_write", actor=str(event.actor), detail=event.message)
     elif isinstance(event, EventWriteNested):
         logs.event(_LOG, logging.WARNING, "actor.nested_event_write", actor=str(event.actor), detail=event.message)
+    elif isinstance(event, EffectRequestedOffline):
+        logs.event(_LOG, logging.WARNING, "actor.offline_effect", actor=str(event.actor), detail=event.message)
     elif isinstance(event, EventIdsShared):
         logs.event(_LOG, logging.WARNING, "actor.shared_event_ids", actor=str(event.actor), detail=event.message)
     else:

@@ -304,6 +304,10 @@ actor.nested_event_write
     A projection's handler wrote through `ctx.actor`. If its event is retried after ten minutes, it writes again.
   > Use `ctx.effect(..., keep=True)`, which is committed with the event.
 
+actor.offline_effect
+    A task requested durable work in a partition. If the other side runs the task too, that work can be applied twice.
+  > Check the targets' states after the partition. Request such work from a single-writer actor, or store your own ids.
+
 actor.shared_event_ids
     Two projections get the same `ctx.operation_id` for an event, so an external service may drop one's requests.
   > Add `ctx.ref` to the idempotency key, while no event is failing. New and rebuilt projections have distinct ids.

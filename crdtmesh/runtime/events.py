@@ -118,6 +118,13 @@ class EventIdsShared(NamedTuple):
     message: str
 
 
+class EffectRequestedOffline(NamedTuple):
+    """A task of `actor` has requested durable work without a majority, and the other side may request it too."""
+
+    actor: ActorAddress
+    message: str
+
+
 class OneWayCallFailed(NamedTuple):
     """A call that has no waiting caller has failed: a side effect, a topic's message, a timer or a delayed call."""
 
@@ -141,7 +148,15 @@ class RemoteCallsQueued(NamedTuple):
     system: str
 
 
-Advice = CallsQueued | RateIgnored | ExpiryStopped | RemoteWriteNested | EventWriteNested | EventIdsShared
+Advice = (
+    CallsQueued
+    | RateIgnored
+    | ExpiryStopped
+    | RemoteWriteNested
+    | EventWriteNested
+    | EventIdsShared
+    | EffectRequestedOffline
+)
 """The warnings about a program. Their sources limit how often they occur."""
 
 Event = (

@@ -52,6 +52,7 @@ from crdtmesh.runtime.state.history.offsets import delivery_in
 from crdtmesh.runtime.state.opaque_state import lineage_in
 from crdtmesh.runtime.turns import replays, retry_records, site_work
 from crdtmesh.runtime.turns.host_copies import opaque_state
+from crdtmesh.runtime.turns.offline_effects import OfflineEffectAdvice
 from crdtmesh.runtime.turns.pending_routes import PendingRoutes, is_stateful
 from crdtmesh.runtime.turns.task_pins import pin_of
 from crdtmesh.runtime.workflow import Broadcast, Invocation, Workflow
@@ -100,6 +101,7 @@ class OutboxCalls:
         self._instances = instances
         self._messages = messages
         self._index = index
+        self._offline_advice = OfflineEffectAdvice(kernel)
         self.pending_routes = pending_routes
 
     def take(self, turn: Turn, workflow: Workflow, state: EntryKey) -> Workflow | None:
@@ -123,6 +125,8 @@ class OutboxCalls:
                 trace = trace_in_headers(turn.metadata.items())
                 calls += self._messages.calls(workflow.broadcast, turn.actor, self.turn_name(turn), state, trace)
             turn.outbox_calls = tuple(calls)
+            if calls:
+                self._offline_advice.requested(turn)
         rest = workflow._replace(effects=[effect for effect in workflow.effects if not effect.scheduled_ms])
         return rest if rest.effects or rest.broadcast or rest.route else None
 
