@@ -183,3 +183,21 @@ def test_abandoned_join_delays_expiry_until_the_peer_is_removed():
         assert [] == await client.instances("shop", parent="session")
 
     simulate(scenario)
+
+
+def test_non_voter_removes_the_only_voter_only_by_force():
+    async def scenario(cluster, machines):
+        machines.add("n1", votes=False)
+        await machines.wait(6)
+        client = cluster.client("n1")
+        await client.invoke("shop", "account", "add", "old")
+        await machines.retire("n3")
+        await machines.wait(20)
+
+        with pytest.raises(CallError, match=r"'n3' stays on the voter list.*--force"):
+            await client.remove_member("n3")
+        assert "older version" not in await warnings_at(cluster, "n1")
+        await client.remove_member("n3", force=True)
+        assert ["old", "new"] == await client.invoke("shop", "account", "add", "new")
+
+    simulate(scenario)

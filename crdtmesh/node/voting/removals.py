@@ -127,8 +127,11 @@ class Removals:
         """Removes a node that an operator has declared gone; see `remove`.
 
         If there are only two voters, the survivor is not a majority, so the operator's word replaces the lost vote.
+        If the node is the only voter, nobody can confirm its removal, which raises `LevelUnreached`.
         """
         voters = self.engine.replica.voter_list().voters
+        if voters == (node,):
+            raise LevelUnreached(0, 1)
         if len(voters) == 2 and {node, self.voters.node} == {*voters}:
             return self.voters.remove(node)
         return await self.remove(node)
