@@ -12,6 +12,7 @@ from collections.abc import Collection, Iterator
 from unittest import mock
 
 from crdtmesh.crdts import Operation
+from crdtmesh.node.data.backups import OWN_ROWS
 from crdtmesh.node.node import Node
 from crdtmesh.replication.levels import MESH_SYSTEM
 from crdtmesh.replication.outputs import EntryKey
@@ -49,6 +50,16 @@ class Machines(deployment.Deployment):
             self.absent.discard(name)
             self._settings[name] = {"expected_nodes": 0, **settings}
             self.start(name)
+
+    def restore(self, name: str) -> None:
+        """Starts a stopped node with default settings on a backup of its disk."""
+        state = self._simulation.machines[name].disk.image.state
+        for key, rewrite in OWN_ROWS.items():
+            if row := rewrite(state.pop(key), name):
+                state[key] = row
+        self.absent.discard(name)
+        self._settings[name] = {"expected_nodes": 0}
+        self.start(name)
 
     async def retire(self, name: str) -> None:
         """Stops a node, and keeps it off."""

@@ -201,3 +201,42 @@ def test_non_voter_removes_the_only_voter_only_by_force():
         assert ["old", "new"] == await client.invoke("shop", "account", "add", "new")
 
     simulate(scenario)
+
+
+@pytest.mark.parametrize(("absent", "lost"), [(["n1"], ["n2"]), ([], ["n1", "n2"])])
+def test_restored_voter_counts_once_all_other_voters_are_removed(absent, lost):
+    async def scenario(cluster, machines):
+        client = cluster.client("n3")
+        await client.invoke("shop", "account", "add", "old")
+        for name in (*lost, "n3"):
+            await machines.retire(name)
+        machines.restore("n3")
+        await machines.wait(6)
+
+        for name in lost:
+            await client.remove_member(name, force=len(lost) > 1)
+        assert ["old", "new"] == await client.invoke("shop", "account", "add", "new")
+        await until(machines, lambda: machines.is_ready("n3"))
+
+    simulate(scenario, absent)
+
+
+@pytest.mark.parametrize("source_votes", [True, False])
+def test_voter_with_a_new_disk_counts_once_its_only_source_is_removed(source_votes):
+    async def scenario(cluster, machines):
+        machines.add("n2", votes=source_votes)
+        await machines.wait(6)
+        await machines.fill(6)
+        await machines.retire("n3")
+        machines.add("n3")
+        await machines.wait(0.1)
+        await until(machines, lambda: voters_at(machines, "n3"), 0.005)
+        cluster.crash("n2")
+        await machines.wait(20)
+
+        await cluster.client("n3").remove_member("unknown")
+        assert machines.latest["n3"].engine.replica.bootstrap.is_uncounted
+        await cluster.client("n3").remove_member("n2")
+        assert ["new"] == await cluster.client("n3").invoke("shop", "account", "add", "new")
+
+    simulate(scenario)

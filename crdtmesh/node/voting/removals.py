@@ -136,6 +136,17 @@ class Removals:
             return self.voters.remove(node)
         return await self.remove(node)
 
+    def register_if_alone(self) -> None:
+        """Registers this node's new or restored disk if an operator's removal has left it as the only voter.
+
+        Such a voter otherwise registers after it has caught up with a peer, and no peer is left.
+        """
+        replica = self.engine.replica
+        is_alone = self.voters.everyone() == {self.voters.node} and not replica.lease.linked_peers()
+        if is_alone and replica.bootstrap.is_uncounted:
+            self.voters.succeed(())
+            self.engine.wake()
+
     def withdraw(self) -> None:
         """Starts to remove this node in the background, so that it becomes a non-voter. Retries until that succeeds."""
         if self._withdrawal is None or self._withdrawal.done():
