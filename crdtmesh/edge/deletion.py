@@ -254,22 +254,30 @@ class Removal:
         ]
 
 
-async def fetch_missing(engine: Engine, key: EntryKey, level: Level | None, *, timeout_ns: int) -> None:
-    """Fetches an entry that is to be deleted and that this node lacks, if `level` or its actor requires a majority.
+def needs_fetch(engine: Engine, key: EntryKey, level: Level | None) -> bool:
+    """Whether this node lacks an entry that is to be deleted, and `level` or the entry's actor requires a majority.
 
     The type of `key` may be empty.
+    """
+    if engine.replica.read(key) if key.type_name else engine.entries.under(key.system, key.key):
+        return False
+    if level is None:
+        return _asks_majority(engine, _typed(key))
+    return level.kind in (LevelKind.MAJORITY, LevelKind.ALL)
+
+
+async def fetch_missing(engine: Engine, key: EntryKey, level: Level | None, *, timeout_ns: int) -> None:
+    """Fetches an entry that is to be deleted from a majority, if `needs_fetch` is true for it.
 
     Raises:
         CommitLost, LevelUnreached: nothing was changed.
     """
-    if engine.replica.read(key) if key.type_name else engine.entries.under(key.system, key.key):
+    if not needs_fetch(engine, key, level):
         return
-    state = key._replace(type_name=key.type_name or OPAQUE_TYPE)
-    is_requested = level is not None and level.kind in (LevelKind.MAJORITY, LevelKind.ALL)
-    if is_requested and not key.type_name:
+    if level is not None and not key.type_name:
         await catch_up_with_majority(engine, timeout_ns=timeout_ns)
-    elif is_requested or (level is None and _asks_majority(engine, state)):
-        await engine.requests.read_at(state, MAJORITY, timeout_ns=timeout_ns)
+    else:
+        await engine.requests.read_at(_typed(key), MAJORITY, timeout_ns=timeout_ns)
 
 
 def needs_confirmation(engine: Engine, key: EntryKey) -> bool:
@@ -280,6 +288,11 @@ def needs_confirmation(engine: Engine, key: EntryKey) -> bool:
 def removal_level(engine: Engine, key: EntryKey) -> Level | None:
     """Returns the default level of a removal. A single-writer state that no turn has written has none itself."""
     return MAJORITY if _asks_majority(engine, key) and not _has_ballot(engine, key) else None
+
+
+def _typed(key: EntryKey) -> EntryKey:
+    """Returns a key with the type of a single-writer state, unless it already has a type."""
+    return key._replace(type_name=key.type_name or OPAQUE_TYPE)
 
 
 def _asks_majority(engine: Engine, key: EntryKey) -> bool:

@@ -64,6 +64,25 @@ def test_deletion_that_waits_for_a_partition_to_heal_removes_what_the_majority_w
     simulate(scenario, release(triggered(), [SINGLE_WRITER]), nodes=3)
 
 
+def test_busy_client_deletes_entries_that_its_node_lacks():
+    async def scenario(cluster):
+        office, till = cluster.client("n1"), cluster.client("n3")
+        for _ in range(30):  # after a few calls, the SDK uses the node's fast path
+            await till.state.delete(SYSTEM, "absent", "PNCounter")
+        cluster.partition("n3")
+        await cluster.advance(15)
+        await Subject(office, SINGLE_WRITER).invoke("add")
+        await office.counter(SYSTEM, "sales", write="majority").increment()
+        cluster.heal()
+        assert [True, True] == await asyncio.gather(
+            till.state.delete(SYSTEM, SINGLE_WRITER.name, "LWWRegister", parent=SINGLE_WRITER.parent),
+            till.state.delete(SYSTEM, "sales", "PNCounter", write="majority"),
+        )
+        assert [] == [entry.key async for entry in office.state.list(SYSTEM, read="majority")]
+
+    simulate(scenario, release(Called, [SINGLE_WRITER]), nodes=3)
+
+
 @pytest.mark.parametrize("nodes", [1, 3])
 def test_deletion_in_a_system_without_entries_finds_nothing(nodes):
     async def scenario(cluster):

@@ -21,6 +21,7 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import CrdtError
 from crdtmesh.crdts.removals import removal_of
 from crdtmesh.edge.access import LOCAL, Access, current
+from crdtmesh.edge.deletion import needs_fetch, removal_level
 from crdtmesh.edge.grpc_api.context import node_part_ms
 from crdtmesh.edge.grpc_api.errors import STATUS, shorten_status, trailers
 from crdtmesh.edge.grpc_api.failures import Failed
@@ -274,13 +275,13 @@ class StateFastPath:
     def _delete(
         self, key: EntryKey, removal: Operation, level: Level | None, number: int, rest: bytes, timeout_ms: int
     ) -> bool:
-        if rest:
+        if rest or needs_fetch(self._engine, key, level):
             return False
         update = Update(
             key,
             (removal,),
             ttl_ms=NO_EXPIRY_MS,
-            level=level,
+            level=level or removal_level(self._engine, key),
             timeout_ms=node_part_ms(timeout_ms),
             wants_value=False,
         )
