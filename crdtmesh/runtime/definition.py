@@ -306,6 +306,11 @@ class ActorDefinition:
         return self.state is StateKind.OPAQUE and not (self.is_available or is_local)
 
     @property
+    def overwrites_locally(self) -> bool:
+        """Whether its state is opaque and has no ballot, so that a turn on an outdated copy replaces newer writes."""
+        return self.state is StateKind.OPAQUE and not self.asks_majority
+
+    @property
     def runs_concurrently(self) -> bool:
         """Whether the actor's turns run concurrently, as those of concurrent actors and stateless TASK actors do."""
         return self.is_concurrent or (self.kind is Kind.TASK and self.state is StateKind.NONE)

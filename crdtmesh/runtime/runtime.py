@@ -611,6 +611,7 @@ class Runtime:
     def peer_up(self, peer: str) -> None:
         """Records that the link to a peer is up."""
         self._routes.up(peer)
+        self._lifecycle.peer_up()
         self.publishing.peer_up()
         self._rights.peer_up(peer)
         self._router.targets_changed()
@@ -842,6 +843,8 @@ class Runtime:
 
     def _loaded(self, ticket: Hashable, problem: tuple[ErrorCode, str] | None, ballot: Ballot | None = None) -> None:
         state_access = self._turns.state_access
+        if (refreshed := state_access.refreshes.pop(ticket, None)) is not None:
+            self._lifecycle.end_load(refreshed, now_ns=self._kernel.now_ns)
         activation = state_access.loads.pop(ticket, None)
         if activation is not None and state_access.loaded(activation, ballot, now_ns=self._kernel.now_ns):
             self._lifecycle.loaded(activation, problem, now_ns=self._kernel.now_ns)

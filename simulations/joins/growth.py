@@ -111,6 +111,14 @@ class _Shop(Workload):
         actors = (_ACCOUNT, _TILL, *_WITHOUT_MAJORITY)
         await asyncio.gather(*[self._write(client, node, actor) for node in NODES for actor in actors])
 
+    async def write_in_turn(self, node: str, client: SimulatedMesh) -> None:
+        """Writes while nobody else does, so that even the actors without a majority may lose nothing."""
+        element = f"{node}-{next(self._numbers)}"
+        call = Invocation("add", element, _OUTAGE_S)
+        await asyncio.gather(*[client.invoke(node, actor, call) for actor in _WITHOUT_MAJORITY])
+        for actor in _WITHOUT_MAJORITY:
+            self._acknowledged[actor].add(element)
+
     async def _write(self, client: SimulatedMesh, node: str, actor: ActorRef) -> None:
         element = f"{node}-{next(self._numbers)}"
         with contextlib.suppress(CallError):
@@ -143,6 +151,29 @@ def grow(case: Case, seed: int) -> list[str]:
         violations = story.finish()
         story.run.advance(_OUTAGE_S)
         return violations + play(story.run, shop.losses)
+
+
+def return_behind(node: str, seed: int) -> list[str]:
+    """A member returns after it has missed the orders, and its actors move back while it fetches them."""
+    with open_join(seed, _TRANSFER_S, nodes=len(NODES)) as story:
+        shop = _Shop()
+        story.cluster.workloads.append(shop)
+        others = [name for name in NODES if name != node]
+        story.start(*NODES)
+        story.run.advance(5)
+        play(story.run, shop.open)
+        story.run.advance(1)
+        story.cluster.crash(node, wipe=False)
+        story.run.advance(_OUTAGE_S)
+        story.begin(*others)
+        play(story.run, partial(shop.write_in_turn, others[0]))
+        story.run.advance(1)
+        story.start(node)
+        story.run.advance(0.2)
+        story.require(story.share(node) < 1, "the transfer was too quick for the story")
+        play(story.run, partial(shop.write_in_turn, node))
+        story.run.advance(_OUTAGE_S)
+        return story.violations + play(story.run, shop.losses)
 
 
 def _await_step(story: SlowJoin, step: str) -> None:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from simulations.joins.growth import CASES, NODES, Case, grow
+from simulations.joins.growth import CASES, NODES, Case, grow, return_behind
 
 QUICK = [
     Case("links", "late_third", ("n1",), 3),
@@ -17,3 +17,8 @@ QUICK = [
 )
 def test_growth_keeps_every_acknowledged_write(case):
     assert [] == grow(case, seed=CASES.index(case))
+
+
+@pytest.mark.parametrize("node", NODES)
+def test_member_that_returns_behind_replaces_no_newer_state(node) -> None:
+    assert [] == return_behind(node, 1)

@@ -117,6 +117,8 @@ class Lease:
         # When this node noticed that it has no majority, and when a link last went down.
         self._lost_ns = self._unlinked_ns = kernel.now_ns
         self._has_majority = False
+        # Until when a newly linked voter is expected to answer.
+        self._linking_until_ns = 0
         # `_requests`: when each recent renewal was sent, by request number. `_answered`: for each voter, when the
         # latest renewal that it answered was sent.
         self._requests: dict[int, int] = {}
@@ -212,6 +214,13 @@ class Lease:
             return False
         return not self.has_caught_up_with_all() if self._is_wanted(self._kernel.now_ns) else bool(self._missing())
 
+    def is_catching_up(self, now_ns: int) -> bool:
+        """Whether a majority answers or has just been linked, but this node may still lack its earlier writes."""
+        if self.state is LeaseState.CURRENT or self._is_suspended:
+            return False
+        linked = len(self.voters.intersection(self._kernel.outbox.peers)) + self._own_vote()
+        return linked >= self.majority and now_ns < max(self.until_ns, self._linking_until_ns)
+
     def offline_for_ns(self, now_ns: int) -> int:
         """Returns for how long no majority has answered; 0 if one does, or if the lease is unused."""
         return 0 if self._has_majority or not self._is_wanted(now_ns) else now_ns - self._lost_ns
@@ -278,6 +287,7 @@ class Lease:
     def peer_up(self, peer: str) -> None:
         """Renews the lease early if the peer is a voter, because the new link may complete a majority."""
         if peer in self.voters:
+            self._linking_until_ns = self._kernel.now_ns + FRESH_NS
             self._renew_early()
         self._kernel.due.add(FlushStep.LEASE)
 

@@ -41,7 +41,8 @@ class Claim:
         stamp: identifies the latest write under this ballot; empty if there was none.
         write_count: number of writes under this ballot.
         needs_reload: the activation must reload the state from a majority before its next turn. Either another writer
-            has changed the state, possibly under a higher ballot, or the ballot's write numbers are used up.
+            has changed the state, possibly under a higher ballot, the ballot's write numbers are used up, or the
+            node has returned and is behind.
         preemptions: number of this activation's ballots that were preempted since the last confirmation.
         is_refused: the current ballot has been preempted, and is already counted in `preemptions`.
         fresh_until_ns: until when turns may run without a new majority confirmation.
@@ -91,7 +92,7 @@ class Claim:
 
     def changed(self) -> None:
         """Records that another writer has changed the actor's state, which an activation with a ballot must reload."""
-        self.needs_reload = self.has_ballot
+        self.needs_reload |= self.has_ballot
 
     def next_lineage(self, lineage: Lineage, wall_ms: int) -> Lineage:
         """Returns the lineage of the next write under this ballot, which replaces a value with `lineage`."""

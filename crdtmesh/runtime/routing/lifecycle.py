@@ -267,17 +267,20 @@ class Lifecycle:
             self._responses.answered_late(activation, problem, now_ns=now_ns)
             self._turns.unblock(activation.host, now_ns=now_ns)
             self.settle_drained(now_ns=now_ns)
-        if activation.phase is not Phase.LOADING:
-            return
         if problem is None:
+            self.end_load(activation, now_ns=now_ns)
+        elif activation.phase is Phase.LOADING:
+            activation.transition(LifecycleEvent.LOAD_FAILED)
+            for turn in list(activation.mailbox):
+                self._replies.fail(turn, problem[0], Outcome.NOT_APPLIED, problem[1])
+            self._deactivate(activation)
+
+    def end_load(self, activation: Activation, *, now_ns: int) -> None:
+        """Starts the turns that have waited for an activation's state."""
+        if activation.phase is Phase.LOADING:
             activation.transition(LifecycleEvent.LOADED)
             self._turns.pump(activation, now_ns=now_ns)
             self.settle_drained(now_ns=now_ns)
-            return
-        activation.transition(LifecycleEvent.LOAD_FAILED)
-        for turn in list(activation.mailbox):
-            self._replies.fail(turn, problem[0], Outcome.NOT_APPLIED, problem[1])
-        self._deactivate(activation)
 
     def _may_have_rivals(self, activation: Activation) -> bool:
         """Whether this is the first load of an eager actor that has no call yet, in a mesh of several nodes.
@@ -356,6 +359,12 @@ class Lifecycle:
         for activation in self.by_key.values():
             if activation.asks_majority:
                 activation.claim.expire(self._kernel.now_ns)
+
+    def peer_up(self) -> None:
+        """Makes the opaque states without a ballot load again, if the link returns this node to a majority."""
+        if self._kernel.replica.lease.is_catching_up(self._kernel.now_ns):
+            for activation in self.by_key.values():
+                activation.claim.needs_reload |= activation.definition.overwrites_locally
 
     def move(self, *, now_ns: int) -> None:
         """Checks the next batch of `SLICE` activations, and drains each one that should now run on another node."""

@@ -33,4 +33,4 @@ def must_wait(definition: ActorDefinition, wait: StateWait, kernel: Kernel) -> b
 
 def may_replace_state(definition: ActorDefinition, kernel: Kernel) -> bool:
     """Returns whether any turn of an actor could replace a state that has not arrived at this node."""
-    return bool(kernel.missing_state) and definition.state is StateKind.OPAQUE and not definition.asks_majority
+    return bool(kernel.missing_state) and definition.overwrites_locally

@@ -278,7 +278,9 @@ class Turns:
     def _ask_again(self, activation: Activation, now_ns: int) -> None:
         """Makes an activation reload its state from a majority before its next turn."""
         activation.transition(LifecycleEvent.AGED)
-        self.state_access.load(activation, now_ns=now_ns)
+        if not self.state_access.load(activation, now_ns=now_ns):
+            activation.transition(LifecycleEvent.LOADED)
+            self.pump(activation, now_ns=now_ns)
 
     def _hand_out(self, activation: Activation, turn: Turn, now_ns: int) -> bool:
         """Dispatches a handler's turn, or ends it without running it. Returns False if the turn must wait."""

@@ -9,7 +9,7 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import CrdtError, InsufficientRights
 from crdtmesh.replication.agreement.ballots import NO_BALLOT, Ballot
 from crdtmesh.replication.errors import ReplicationError, SnapshotInUse
-from crdtmesh.replication.levels import Level
+from crdtmesh.replication.levels import MAJORITY, Level
 from crdtmesh.replication.offload import DeferredMessage
 from crdtmesh.replication.outputs import EntryKey, ReadAt
 from crdtmesh.replication.state.entry import EntryView
@@ -58,6 +58,7 @@ class StateAccess:
         displaced: multi-entry updates that wait until all their entries have a ballot. `Lifecycle` retries them.
         loads: the activations that are loading their state, by the id of the request. The runtime removes them on
             completion.
+        refreshes: the same for the activations that need no majority, and go on if their request fails.
         pauses: the activations that are backing off before they request a ballot.
     """
 
@@ -73,16 +74,34 @@ class StateAccess:
         self.activations: dict[EntryKey, Activation] = {}
         self.displaced: list[Turn] = []
         self.loads: dict[Hashable, Activation] = {}
+        self.refreshes: dict[Hashable, Activation] = {}
         self.pauses = BallotBackoff(kernel.timers)
 
     def load(self, activation: Activation, *, now_ns: int) -> bool:
         """Starts to load an opaque state from a majority. Returns False if the local state can be used as it is."""
-        if activation.key is None or not activation.asks_majority:
+        if activation.key is None:
             return False
+        if not activation.asks_majority:
+            return self._refresh(activation, activation.key, now_ns)
         if activation.claim.preemptions:
             self.pauses.begin(activation, now_ns=now_ns)
         else:
             self._kernel.delegate(Need.BALLOT, activation, now_ns)
+        return True
+
+    def _refresh(self, activation: Activation, key: EntryKey, now_ns: int) -> bool:
+        """Starts a quorum read of an opaque state without a ballot, if this node has returned and is still behind.
+
+        The actor moves back here at once, and its next turn would replace all that it has written elsewhere. Waiting
+        for the whole catch-up instead could take minutes.
+        """
+        activation.claim.needs_reload = False
+        if not (activation.definition.overwrites_locally and self._replica.lease.is_catching_up(now_ns)):
+            return False
+        self._loads += 1
+        ticket = ("load", self._loads)
+        self.refreshes[ticket] = activation
+        self._replica.read_at(key, level=MAJORITY, ticket=ticket, timeout_ns=LOAD_TIMEOUT_NS, now_ns=now_ns)
         return True
 
     def ask(self, activation: Activation, *, now_ns: int, timeout_ns: int = LOAD_TIMEOUT_NS) -> None:
