@@ -323,8 +323,10 @@ actor.given_up
   > Let handlers end when they are cancelled, and run blocking code in threads.
 
 actor.state_conflict
-    Several nodes wrote the same opaque state concurrently, and one write won.
-  > Use a [replicated type](guides/state.md) if all writes should take effect.
+    Several nodes wrote the same opaque state concurrently, and one write won. For a linearizable register, a plain
+    write that had missed its first compare-and-set has replaced its value.
+  > Use a [replicated type](guides/state.md) if all writes should take effect. Write a linearizable register only by
+    compare-and-set or swap.
 
 contract.not_reloaded
     The changed `.proto` files are invalid. The previous [contract](guides/contracts.md) stays in force.

@@ -24,6 +24,7 @@ from crdtmesh.replication.outputs import EntryKey, EventRun
 from crdtmesh.replication.state.expiry import NO_EXPIRY_MS, expires_ms, expiry_key
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.definition import OPAQUE_TYPE
+from crdtmesh.runtime.events import StateConflict
 from crdtmesh.runtime.messages import STATE_CHANGED, STATE_REPEATED, STATE_UNCHANGED
 from crdtmesh.runtime.registry.kernel import Kernel, Need
 from crdtmesh.runtime.registry.records import Activation, Turn
@@ -134,6 +135,7 @@ class RegisterUpdates:
         activation.unconfirmed = self._write(
             activation, after, self._current_value(activation.key), until_ms=expires_ms(expiry) or 0, wall_ms=wall_ms
         )
+        self._kernel.emit(StateConflict(activation.definition.address, 1))
 
     def multi_entry_write(
         self, activation: Activation, update: Update, operations: Sequence[Operation], *, wall_ms: int

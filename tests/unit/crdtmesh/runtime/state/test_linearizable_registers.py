@@ -15,6 +15,7 @@ from crdtmesh.replication.watch.subscription import Selection
 from crdtmesh.replication.watch.watches import Watches, WatchOptions
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import ErrorCode, Outcome
+from crdtmesh.runtime.events import StateConflict
 from crdtmesh.runtime.messages import STATE_CHANGED, STATE_REPEATED, STATE_UNCHANGED
 from crdtmesh.runtime.routing import lifecycle
 from crdtmesh.runtime.state.linearizable_registers import current, found_in, state_of
@@ -230,6 +231,7 @@ def test_plain_write_of_a_node_unaware_of_the_ballots_is_reproposed() -> None:
     mesh.join("ab", "ac")
     mesh.advance(100)
     assert ["bert"] * 3 == mesh.values()
+    assert 1 == sum(isinstance(event, StateConflict) for event in mesh.nodes["a"].events)
     assert (STATE_CHANGED, "bert") == mesh.told("b", mesh.ask("b", "swap", "carl"))
 
 
