@@ -185,6 +185,8 @@ def warnings_of(
         for pattern, key in misses.items():
             shown = f"{key.system}/{key.key}"
             yield Condition.PATTERN_HAS_SYSTEM.says(pattern=pattern, setting=setting, shown=shown, system=key.system)
+    if (restarted := engine.replica.lifetimes.doubtful_restart()) is not None:
+        yield Condition.EXPIRED_ENTRY_RESTARTED.says(key=f"{restarted.system}/{restarted.key}")
     yield from ageing_warnings(engine.replica, wall_ms=wall_clock_ms())
     for actor, _, messages, since_ms, *_ in engine.runtime.backlogs():
         hours = (wall_clock_ms() - since_ms) // _HOUR_MS

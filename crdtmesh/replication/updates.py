@@ -344,8 +344,8 @@ class Updates:
         """
         if self._lifetimes.of(key) is not None and (is_in_turn or self._lifetimes.may_be_in_use(key)):
             self._expiry.unhide(key)
-        else:
-            self.remove_expired(key)
+        elif self.remove_expired(key):
+            self._lifetimes.restarted(key)
 
     def awaits_relay(self, key: EntryKey) -> bool:
         """Whether an actor's state embeds outbox calls, which the runtime must relay first (`stranded_outboxes`)."""

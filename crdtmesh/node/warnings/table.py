@@ -193,6 +193,11 @@ class Condition(Enum):
         "attempt, so both writes were applied (cases: {cases}). If only a timestamp or a random id differed, correct "
         "the state, and name the call with ctx.actor(..., operation_id=...). Shown for a week, or until a restart",
     )
+    EXPIRED_ENTRY_RESTARTED = _Row(
+        "expired entries such as {key!r:.200} were emptied for an update while a voter was missing. If the other side "
+        "of a partition has extended their ttl, their earlier content is lost; instances with a template's ttl avoid "
+        "that. Shown for an hour",
+    )
     EXPIRY_STOPPED = _Row(
         "a host without the ttl has stopped the expiry of {template:.200}. If that was a mistake, give all hosts the "
         "ttl: each instance expires again from its next change. Shown for up to a week, or until a restart",

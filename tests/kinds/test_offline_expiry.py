@@ -1,0 +1,39 @@
+"""Expiry at a node without a majority."""
+
+import pytest
+
+from crdtmesh.sdk import Context, System, action
+from crdtmesh.testing.cluster.runs import play
+
+pytestmark = pytest.mark.slow
+
+system = System("shop")
+
+
+@system.actor("cart", unnamed=True, state="ORSet", ttl="5m")
+class Cart:
+    @action
+    def add(self, ctx: Context, item: str) -> None:
+        ctx.state.add(item)
+
+
+def simulate(test):
+    if (error := play(test, [system], 1).error) is not None:
+        raise error
+
+
+@pytest.mark.parametrize("is_partitioned", [False, True])
+def test_expired_counter_starts_again_and_status_warns_if_a_voter_may_have_extended_it(is_partitioned):
+    async def test(cluster):
+        client = cluster.client("n1")
+        visits = client.counter("shop", "visits", ttl=8)
+        await visits.increment(10)
+        if is_partitioned:
+            cluster.partition("n1")
+        await cluster.advance(9)
+        await visits.increment(1)
+
+        assert 1 == await visits.get()
+        assert is_partitioned == any("'shop/visits' were emptied" in text for text in (await client.status()).warnings)
+
+    simulate(test)
