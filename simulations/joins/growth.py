@@ -158,6 +158,7 @@ def return_behind(node: str, seed: int) -> list[str]:
     with open_join(seed, _TRANSFER_S, nodes=len(NODES)) as story:
         shop = _Shop()
         story.cluster.workloads.append(shop)
+        story.callers.clear()
         others = [name for name in NODES if name != node]
         story.start(*NODES)
         story.run.advance(5)
