@@ -85,7 +85,13 @@ class _Books(Tally):
 class _Till:
     @action
     def add(self, ctx: Context[Any], element: str) -> None:
+        ctx.state.add(element)
         ctx.broadcast(_TOPIC, element, keep=True)
+
+    @action
+    def note(self, ctx: Context[Any], element: str) -> list[str]:
+        ctx.state.add(element)
+        return sorted(ctx.state)
 
 
 class _Shop(Workload):
@@ -175,6 +181,25 @@ def return_behind(node: str, seed: int) -> list[str]:
         play(story.run, partial(shop.write_in_turn, node))
         story.run.advance(_OUTAGE_S)
         return story.violations + play(story.run, shop.losses)
+
+
+def sell_without_source(seed: int) -> object:
+    """A sale's message times out at a node whose transfer was interrupted. Returns the till's state after a note."""
+
+    async def sell_and_note(client: SimulatedMesh) -> object:
+        with contextlib.suppress(CallError):
+            await client.invoke("n2", _TILL, Invocation("add", "sale", _TIMEOUT_S))
+        await asyncio.sleep(1)
+        return await client.invoke("n2", _TILL, Invocation("note", "note", _TIMEOUT_S))
+
+    with open_join(seed, _TRANSFER_S, nodes=len(NODES)) as story:
+        story.cluster.workloads.append(_Shop())
+        story.begin("n1")
+        story.start("n2")
+        _await_step(story, "has_data")
+        story.cluster.crash("n1", wipe=False)
+        story.run.advance(_OUTAGE_S)
+        return play(story.run, sell_and_note)
 
 
 def _await_step(story: SlowJoin, step: str) -> None:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from simulations.joins.growth import CASES, NODES, Case, grow, return_behind
+from simulations.joins.growth import CASES, NODES, Case, grow, return_behind, sell_without_source
 
 QUICK = [
     Case("links", "late_third", ("n1",), 3),
@@ -22,3 +22,7 @@ def test_growth_keeps_every_acknowledged_write(case):
 @pytest.mark.parametrize("node", NODES)
 def test_member_that_returns_behind_replaces_no_newer_state(node) -> None:
     assert [] == return_behind(node, 1)
+
+
+def test_message_that_times_out_at_an_incomplete_node_frees_its_actor_and_stores_nothing() -> None:
+    assert ["note"] == sell_without_source(1)

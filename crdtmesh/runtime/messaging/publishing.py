@@ -359,6 +359,25 @@ class Publishing:
                         self.apply(activation.host, (), [answer])
                     else:
                         self.apply(activation.host, [answer], ())
+        elif self._kernel.missing_state:
+            for activation in list(self._held):
+                self._discard_if_unwanted(activation)
+
+    def _discard_if_unwanted(self, activation: Activation) -> None:
+        """Discards a held result whose caller has given up. It would block its actor until this node has joined."""
+        first = self._held[activation][0]
+        number = first[0]
+        turn = self._kernel.live.get(number)
+        if turn is not None and turn.is_wanted:
+            return
+        _, *later = self._held.pop(activation)
+        failure = CallFailure(number, ErrorCode.INVALID_OPERATION, Outcome.NOT_APPLIED, self._kernel.missing_state)
+        self.apply(activation.host, (), [failure])
+        for answer in later:
+            if isinstance(answer, CallFailure):
+                self.host_answered(activation.host, (), [answer])
+            else:
+                self.host_answered(activation.host, [answer], ())
 
     def next_ns(self) -> int | None:
         """Returns when `tick` should retry the waiting requests and delayed turn results; None if there are none."""
