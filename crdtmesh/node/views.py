@@ -185,8 +185,7 @@ def warnings_of(
         for pattern, key in misses.items():
             shown = f"{key.system}/{key.key}"
             yield Condition.PATTERN_HAS_SYSTEM.says(pattern=pattern, setting=setting, shown=shown, system=key.system)
-    if (restarted := engine.replica.lifetimes.doubtful_restart()) is not None:
-        yield Condition.EXPIRED_ENTRY_RESTARTED.says(key=f"{restarted.system}/{restarted.key}")
+    yield from _expiry_warnings(engine)
     yield from ageing_warnings(engine.replica, wall_ms=wall_clock_ms())
     for actor, _, messages, since_ms, *_ in engine.runtime.backlogs():
         hours = (wall_clock_ms() - since_ms) // _HOUR_MS
@@ -220,6 +219,16 @@ def warnings_of(
         yield from (Condition.JOIN_ABANDONED.says(name=name) for name in absent)
     if bootstrapper.values_yielded:
         yield Condition.VALUES_GIVEN.says(count=bootstrapper.values_yielded)
+
+
+def _expiry_warnings(engine: Engine) -> Iterator[str]:
+    lifetimes, lease = engine.replica.lifetimes, engine.replica.lease
+    if (restarted := lifetimes.doubtful_restart()) is not None:
+        yield Condition.EXPIRED_ENTRY_RESTARTED.says(key=f"{restarted.system}/{restarted.key}")
+    wall_ms = wall_clock_ms()
+    bound_ms = lease.clock.upper_bound_ms(time.monotonic_ns(), wall_ms, lease.majority) or wall_ms
+    if bound_ms > wall_ms and any(lifetimes.ttls.values()):
+        yield Condition.CLOCK_BEHIND.says(seconds=round((bound_ms - wall_ms) / 1_000))
 
 
 def _actor_warnings(engine: Engine) -> Iterator[str]:

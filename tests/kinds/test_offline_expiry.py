@@ -37,3 +37,15 @@ def test_expired_counter_starts_again_and_status_warns_if_a_voter_may_have_exten
         assert is_partitioned == any("'shop/visits' were emptied" in text for text in (await client.status()).warnings)
 
     simulate(test)
+
+
+def test_status_warns_only_at_the_node_whose_slow_clock_could_lose_a_spawn():
+    async def test(cluster):
+        cluster.skew("n1", -40)
+        await cluster.advance(3)
+
+        for name in cluster.names:
+            warnings = (await cluster.client(name).status()).warnings
+            assert (name == "n1") == any("clock is 40 s behind" in text for text in warnings)
+
+    simulate(test)

@@ -339,6 +339,10 @@ class Condition(Enum):
     NO_LINK = _Row(
         "{name!r} is a member, but nothing replicates: links to {trouble}; check that port, and the node's log",
     )
+    CLOCK_BEHIND = _Row(
+        "this node's clock is {seconds} s behind those of a majority; set it by NTP. In a partition, the node would "
+        "take an expired instance for a living one, and a spawn of it would be lost",
+    )
     CLOCK_AHEAD = _Row(
         "the writes of {name!r} are stamped more than a minute ahead of this node's clock, and win over concurrent "
         "writes: set both clocks by NTP; this ends after as long as the clock was ahead, or when that node starts on "
