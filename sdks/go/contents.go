@@ -9,6 +9,7 @@ import (
 type contents struct {
 	structs      bool
 	messages     bool
+	numbers      bool // which any interface may hold too
 	ownReaders   bool // types with UnmarshalJSON or UnmarshalText
 	hiddenFields bool // of the Opaque API, which any interface may hold too
 }
@@ -31,8 +32,11 @@ func (c *contents) add(kind reflect.Type, seen map[reflect.Type]bool) {
 	}
 	seen[kind] = true
 	c.ownReaders = c.ownReaders || readsItself(kind) || kind.Kind() == reflect.Map && readsItself(kind.Key())
+	zero := reflect.Zero(kind)
+	c.numbers = c.numbers || zero.CanInt() || zero.CanUint() || zero.CanFloat()
 	switch kind.Kind() {
 	case reflect.Interface:
+		c.numbers = true
 		c.hiddenFields = true
 	case reflect.Pointer, reflect.Slice, reflect.Array, reflect.Map:
 		c.add(kind.Elem(), seen)

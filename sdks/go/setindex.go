@@ -9,7 +9,7 @@ import (
 )
 
 // setIndex finds the elements of a set that read as a T, but are stored in another form than it would be: a struct
-// with more or fewer fields or with 3 for 3.0, or a UUID as text. It is built at the first miss, and then follows each
+// with more or fewer fields, 3 for 3.0, or a UUID as text. It is built at the first miss, and then follows each
 // change of the set.
 type setIndex[T any] struct {
 	building sync.Mutex // a handler may read from several goroutines
@@ -20,7 +20,7 @@ type setIndex[T any] struct {
 // find returns the key of the element that has this key, or else of one that reads as its T.
 func (x *setIndex[T]) find(key string, elements map[string]*wire.Data) (string, bool) {
 	held := contentsOf(reflect.TypeFor[T]())
-	if _, isThere := elements[key]; isThere || !held.structs && !held.ownReaders {
+	if _, isThere := elements[key]; isThere || !held.structs && !held.ownReaders && !held.numbers {
 		return key, isThere
 	}
 	x.building.Lock()
@@ -61,8 +61,11 @@ func (x *setIndex[T]) update(key string, element *wire.Data, isThere bool) {
 func keyAsRead[T any](element *wire.Data) string {
 	defer func() { _ = recover() }() // an unreadable element must not fail the lookup of another
 	value := mustRead[T](element)
-	if !contentsOf(reflect.TypeFor[T]()).structs && !isOwnJSON(element, &value) {
-		return "" // a lenient enum reads an unknown name as its default, which is another element
+	held := contentsOf(reflect.TypeFor[T]())
+	// A null, or a name that a lenient enum does not know, reads as the default value, which is another element.
+	mayBeDefault := held.ownReaders || element.GetKind() == nil
+	if !held.structs && mayBeDefault && !isOwnJSON(element, &value) {
+		return ""
 	}
 	return identity(mustHold(value))
 }

@@ -62,3 +62,30 @@ func TestHasFollowsOtherWritersAndReadsEachElementOnce(t *testing.T) {
 		t.Error("expected table 7 to be removed")
 	}
 }
+
+func expectRemovable[T any](t *testing.T, stored any) {
+	t.Helper()
+	state := ORSet[T]()
+	_ = state.load(mustHold([]any{stored}))
+	value := state.Values()[0]
+	if !state.Has(value) || !state.Remove(value) || state.Len() != 0 {
+		t.Errorf("expected to remove %v as a %T", stored, value)
+	}
+}
+
+func TestRemoveFindsANumberThatIsStoredAsAnotherType(t *testing.T) {
+	expectRemovable[float64](t, 3)
+	expectRemovable[int](t, 3.0)
+	expectRemovable[float32](t, 0.123456789)
+	expectRemovable[[2]float64](t, []any{52, 13.4})
+	expectRemovable[map[string]float64](t, object{"euros": 3})
+	expectRemovable[[]map[string]any](t, []any{object{"euros": 3}})
+}
+
+func TestHasDoesNotTakeAnotherValueForZero(t *testing.T) {
+	state := ORSet[int]()
+	_ = state.load(mustHold([]any{nil, false, "0", 0.5}))
+	if state.Has(0) {
+		t.Error("expected no 0")
+	}
+}
