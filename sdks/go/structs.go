@@ -163,7 +163,7 @@ func scalarData(value reflect.Value, written *jsonNode, depth int) (*wire.Data, 
 	}
 	switch _, isNumber := plain.(float64); {
 	case value.IsValid() && isBytes(value.Type()) && (plain == nil || plain == base64.StdEncoding.EncodeToString(value.Bytes())):
-		plain = bytes.Clone(value.Bytes()) // the handler may change them later
+		plain = value.Bytes()
 	case plain == nil && value.Kind() == reflect.Slice:
 		plain = []any{}
 	case plain == nil && value.Kind() == reflect.Map:

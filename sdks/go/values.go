@@ -1,6 +1,7 @@
 package crdtmesh
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 	"math"
@@ -28,7 +29,7 @@ func toData(value any, depth int) (*wire.Data, error) {
 		}
 		return &wire.Data{Kind: &wire.Data_Text{Text: found}}, nil
 	case []byte:
-		return &wire.Data{Kind: &wire.Data_Binary{Binary: found}}, nil
+		return &wire.Data{Kind: &wire.Data_Binary{Binary: bytes.Clone(found)}}, nil // the handler may change them later
 	}
 	reflected := reflect.ValueOf(value)
 	if reflected.Kind() == reflect.Pointer || contentsOf(reflected.Type()).structs {
@@ -98,7 +99,7 @@ func fromData(data *wire.Data) any {
 	case *wire.Data_Text:
 		return kind.Text
 	case *wire.Data_Binary:
-		return kind.Binary
+		return bytes.Clone(kind.Binary) // an edit in place must not reach the host's copy of the state
 	case *wire.Data_BigInteger:
 		if found, ok := new(big.Int).SetString(kind.BigInteger, 10); ok {
 			return found

@@ -31,3 +31,20 @@ func TestBytesAreReadAsBytesAndAsAny(t *testing.T) {
 		t.Errorf("expected an error that names both types, got %v", err)
 	}
 }
+
+func TestStateSharesNoBytesWithItsHandler(t *testing.T) {
+	state := LWWMap[[]byte]()
+	buffer := []byte("00")
+	state.Put("seats", buffer)
+	buffer[0] = '1'
+	state.commit()
+
+	edited, _ := state.Get("seats")
+	edited[1] = '1'
+	state.Put("seats", edited)
+	state.rollBack()
+
+	if seats, _ := state.Get("seats"); string(seats) != "00" {
+		t.Errorf("expected 00, got %s", seats)
+	}
+}
