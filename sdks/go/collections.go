@@ -102,6 +102,15 @@ func (e *entries) removeKey(key string) bool {
 	return isThere
 }
 
+// remainingKeys iterates over the keys in order. Like a Go map, it skips a key that the loop has removed.
+func (e *entries) remainingKeys(yield func(string) bool) {
+	for _, key := range sortedKeys(e.now) {
+		if _, isThere := e.now[key]; isThere && !yield(key) {
+			return
+		}
+	}
+}
+
 // Set is the state of an [ORSet].
 type Set[T any] struct {
 	entries
@@ -237,7 +246,7 @@ func (m *Map[V]) Get(key string) (V, bool) {
 // All iterates over the keys and values in key order.
 func (m *Map[V]) All() iter.Seq2[string, V] {
 	return func(yield func(string, V) bool) {
-		for _, key := range sortedKeys(m.now) {
+		for key := range m.remainingKeys {
 			if !yield(key, m.reads.read(key, m.now[key])) {
 				return
 			}

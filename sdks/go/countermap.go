@@ -54,7 +54,7 @@ func (m *CounterMap) Has(key string) bool { return m.now[key] != nil }
 // All iterates over the keys and counts in key order.
 func (m *CounterMap) All() iter.Seq2[string, int64] {
 	return func(yield func(string, int64) bool) {
-		for _, key := range sortedKeys(m.now) {
+		for key := range m.remainingKeys {
 			if !yield(key, m.Get(key)) {
 				return
 			}
