@@ -420,7 +420,7 @@ export class Mesh implements Transport {
     return host
   }
 
-  /** Closes the connection. Calls in flight fail. */
+  /** Closes the connection. Calls in flight fail. Await `host.leave()` first, or the node reports a vanished host. */
   close(): void {
     this.#end(notApplied('not_connected', 'the client was closed'))
   }
