@@ -16,7 +16,8 @@ import (
 	"example.com/crdtmesh/internal/wire"
 )
 
-// readKeys has the keys whose structs the running turn has read. A handler may read from several goroutines.
+// readKeys has the keys that the running turn has read, if a read can lose data. A handler may read from several
+// goroutines.
 type readKeys[V any] struct {
 	mutex sync.Mutex
 	keys  map[string]bool
@@ -25,7 +26,7 @@ type readKeys[V any] struct {
 // read decodes the value of a key, and records that the turn has read it.
 func (r *readKeys[V]) read(key string, stored *wire.Data) V {
 	value := mustRead[V](stored)
-	if contentsOf(reflect.TypeFor[V]()).structs {
+	if kind := reflect.TypeFor[V](); contentsOf(kind).structs || readsAnyAsJSON(kind) {
 		r.mutex.Lock()
 		defer r.mutex.Unlock()
 		if r.keys == nil {
@@ -41,6 +42,9 @@ func (r *readKeys[V]) read(key string, stored *wire.Data) V {
 func (r *readKeys[V]) replacement(key string, stored *wire.Data, value V) *wire.Data {
 	if !r.keys[key] || stored.GetKind() == nil {
 		return mustHold(value)
+	}
+	if readsAnyAsJSON(reflect.TypeFor[V]()) {
+		return restoreScalars(mustHold(value), stored)
 	}
 	data, err := editedData(stored, value)
 	if err != nil {
