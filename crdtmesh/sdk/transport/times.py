@@ -17,6 +17,9 @@ DELAY_S_MAX: Final = 366 * 24 * 3_600.0
 Delays and Unix times share one field on the wire, where values below 10^11 ms (3 years) are delays.
 """
 
+_TIME_MS_MIN: Final = 10**11
+"""The earliest Unix time on the wire. A node reads a smaller value as a delay, and 0 or less as "not durable"."""
+
 
 def deadline_in(timeout: Duration, loop: asyncio.AbstractEventLoop | None = None) -> float:
     """Converts a timeout to a deadline on the event loop's clock.
@@ -50,7 +53,8 @@ def scheduled_ms(at: datetime | None, delay: Duration | None) -> int:
             raise TypeError(f"at: expected a datetime with a time zone, got {at!r:.64}")
         if at.tzinfo is None:
             raise ValueError(f"at: expected a time with a time zone, got {at}; such as datetime.now(UTC)")
-        return math.ceil(at.timestamp() * 1_000)
+        at_ms = math.ceil(at.timestamp() * 1_000)
+        return at_ms if at_ms >= _TIME_MS_MIN else scheduled_ms(None, delay=0)
     if delay is None:
         return 0
     delay_s = seconds("delay", delay)

@@ -75,6 +75,11 @@ def test_times_are_absolute_and_delays_relative() -> None:
     assert 2_500 == scheduled_ms(None, 2.5)
 
 
+@pytest.mark.parametrize("year", [1, 1969, 1970, 1971, 1973])
+def test_time_too_early_for_the_wire_means_durable_and_now(year: int) -> None:
+    assert 1 == scheduled_ms(datetime(year, 1, 1, tzinfo=UTC), None)
+
+
 @pytest.mark.parametrize(
     ("at", "delay", "words"),
     [
