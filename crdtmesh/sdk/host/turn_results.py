@@ -13,6 +13,7 @@ from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.opaque import StateUnreadable
 from crdtmesh.sdk.actors.responses import answered, refused
 from crdtmesh.sdk.actors.results import encode_result
+from crdtmesh.sdk.actors.retry import RetryAfter
 from crdtmesh.sdk.actors.status_error import StatusError
 from crdtmesh.sdk.actors.system import ActionSpec
 from crdtmesh.sdk.errors import CallError, Refused
@@ -215,18 +216,32 @@ def _is_excluded(action: ActionSpec | None, error: BaseException) -> bool:
     """Whether the action's `Retry` policy forbids retrying after this error. Every policy excludes `BindingError`."""
     if action is None or action.retry is None or isinstance(error, asyncio.CancelledError):
         return False
+    if isinstance(error, BaseExceptionGroup) and not isinstance(error, action.retry.on):
+        return any(_is_excluded(action, each) for each in _leaves(error) if not isinstance(each, RetryAfter))
     return isinstance(error, BindingError) or not isinstance(error, action.retry.on)
 
 
 def _is_outcome_unknown(error: BaseException) -> bool:
     """Whether an error is that of a call that may have taken effect. A task group raises such errors as a group."""
+    return any(isinstance(each, CallError) and each.outcome == "unknown" for each in _leaves(error))
+
+
+def _leaves(error: BaseException) -> list[BaseException]:
+    """Returns the errors of an exception group at any depth, or the error itself if it is no group."""
     if isinstance(error, BaseExceptionGroup):
-        return any(map(_is_outcome_unknown, error.exceptions))
-    return isinstance(error, CallError) and error.outcome == "unknown"
+        return [leaf for each in error.exceptions for leaf in _leaves(each)]
+    return [error]
 
 
 def _refusal(error: BaseException) -> str:
-    """Returns the serialized reason and values of a `Refused` or `InsufficientRights` error, and otherwise ""."""
+    """Returns the serialized reason and values of a `Refused` or `InsufficientRights` error, and otherwise "".
+
+    A group that has only `RetryAfter` errors counts as the one with the longest delay.
+    """
+    leaves = _leaves(error)
+    requests = [each for each in leaves if isinstance(each, RetryAfter)]
+    if len(requests) == len(leaves):
+        return max(requests, key=lambda each: each.values["delay_ms"]).refusal
     if isinstance(error, Refused):
         return error.refusal
     return Refused("insufficient_rights").refusal if isinstance(error, InsufficientRights) else ""
