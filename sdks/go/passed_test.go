@@ -54,3 +54,16 @@ func TestClientCallsWithCopiedMetadataHaveTheSameIDsInEveryAttempt(t *testing.T)
 		t.Errorf("expected %v, got %v", expected, got)
 	}
 }
+
+func TestChildJobHasTheSameIDInEveryAttempt(t *testing.T) {
+	submit := func(turn *Turn) string { return turn.Submit(turn.Actor("ledger"), "book", 1) }
+	first, _ := copyingJob()
+	retry, _ := copyingJob()
+	id := submit(first)
+	if got := submit(retry); id != got {
+		t.Errorf("expected %s, got %s", id, got)
+	}
+	if id == submit(first) {
+		t.Error("two submissions of one attempt share an ID")
+	}
+}

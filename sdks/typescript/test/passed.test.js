@@ -73,3 +73,11 @@ test('the routes of jobs obey the limit of their action', async () => {
   while (steps.length < 4) await next()
   assert.deepEqual(steps, ['begin', 'end', 'begin', 'end'])
 })
+
+test('a child job has the same id in every attempt', () => {
+  const first = new Turn(self, { metadata })
+  const id = first.submit('ledger', 'book', 1)
+  assert.equal(new Turn(self, { metadata }).submit('ledger', 'book', 1), id)
+  assert.notEqual(first.submit('ledger', 'book', 1), id)
+  assert.equal(first.submit('ledger', 'book', 1, { id: 'own' }), 'own')
+})
