@@ -315,7 +315,8 @@ class Runtime:
         if not self._router.is_draining:
             for definition in definitions:
                 self._lifecycle.activate_eagerly(definition, now_ns=now_ns)
-        self._scheduler.declared(definitions)
+        if not is_reader:  # a reader schedules nothing, and its announcement wakes the backlogs once for many readers
+            self._scheduler.declared(definitions)
         self._router.targets_changed()
         self.jobs.owners_changed()
         self._kernel.emit(OffersChanged())
@@ -412,7 +413,7 @@ class Runtime:
         self._update_hosting()
         self._kernel.unreadable.host_lost(host)
         self._channels.names_changed()
-        self._kernel.lease.hold(is_held=bool(self._hosts.offers()))
+        self._kernel.lease.hold(is_held=bool(self._hosts.hosted_systems()))
         self._kernel.crashes.host_lost(record)
         self._lifecycle.host_lost(record, now_ns=self._kernel.now_ns)
         self._declare_reverted(latest)

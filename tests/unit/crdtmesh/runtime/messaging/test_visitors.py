@@ -5,6 +5,8 @@ from unittest.mock import patch
 
 import pytest
 
+from crdtmesh.engine.announcement_pacer import UNPACED_MAX
+from crdtmesh.node.actors.announcer import Announcer
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.durable.timer_registry import SLICE, TimerRegistry
 from crdtmesh.runtime.events import OffersChanged
@@ -45,6 +47,27 @@ async def test_visit_rechecks_no_instance_at_any_node(cluster):
         await visit(cluster, name="reader")
     assert 0 == timer_scan.call_count
     assert 0 == activation_scan.call_count
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", ["", "reader"])
+@simulated(system, seeds=1)
+async def test_many_clients_share_announcements_when_they_come_and_go(cluster, name):
+    client, topics = cluster.client("n1"), [f"user-{number}" for number in range(2 * UNPACED_MAX)]
+    await client.invoke(SYSTEM, "first", "check", parent="device")
+    streams = [client.subscribe(SYSTEM, topic, name=name) for topic in topics]
+    firsts = [asyncio.ensure_future(anext(stream)) for stream in streams[:UNPACED_MAX]]
+    await asyncio.sleep(3)
+    with patch.object(Announcer, "announce", autospec=True, side_effect=Announcer.announce) as announce:
+        for stream in streams[UNPACED_MAX:]:
+            firsts.append(asyncio.ensure_future(anext(stream)))
+            await asyncio.sleep(0.001)
+        await asyncio.sleep(1)
+        await asyncio.gather(*(cluster.client("n2").publish(SYSTEM, each, each, keep=bool(name)) for each in topics))
+        assert topics == [message.value for message in await asyncio.gather(*firsts)]
+        await asyncio.gather(*(stream.aclose() for stream in streams))
+        await asyncio.sleep(1)
+    assert announce.call_count < UNPACED_MAX // 2
 
 
 def test_subscriptions_of_one_pass_share_an_announcement():
