@@ -15,17 +15,17 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 from typing import Any, Final, Self
 
+import grpc
+
 from crdtmesh.edge.grpc_api.context import CallerContext, Context
-from crdtmesh.edge.grpc_api.errors import abort
 from crdtmesh.observability import logs
-from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.wire.framed import SHORTCUT_METADATA, FramedConnection
 from crdtmesh.wire.gen.crdtmesh.v1 import shortcuts_pb2, shortcuts_pb2_grpc
 
 _LOG: Final = logging.getLogger(__name__)
 
 # How long a key, which pairs a gRPC stream with its Unix socket connection, is valid. A stream follows `Open` within
-# milliseconds, so only keys of dead programs expire.
+# milliseconds, so a key expires only if its program has died, or if the program or the node is overloaded.
 KEY_VALID_S: Final = 10.0
 # The limit of valid keys, and thus of programs that are connecting at the same time. Each takes 200 bytes.
 KEYS_MAX: Final = 4_096
@@ -101,9 +101,11 @@ class Shortcuts(shortcuts_pb2_grpc.ShortcutsServicer):
                 return
             connection = self._connections.pop(str(key), None)
             if connection is None:
-                await abort(
-                    context, ErrorCode.INVALID_REQUEST, "no connection has presented this key; open another one"
+                # Without an error code, clients of every release take this for a broken connection, and reconnect.
+                await context.abort(
+                    grpc.StatusCode.UNAVAILABLE, "no connection has presented this key; open another one"
                 )
+                raise AssertionError("abort returned")
             try:
                 await behavior(_Messages(connection, parse), PassedContext(context, connection, serialize))
             finally:

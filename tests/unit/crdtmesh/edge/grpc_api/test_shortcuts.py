@@ -18,6 +18,7 @@ from crdtmesh.edge.grpc_api.server import GrpcServer, Service
 from crdtmesh.edge.grpc_api.shortcuts import KEY_VALID_S
 from crdtmesh.edge.http_api.api import HttpApi
 from crdtmesh.edge.http_api.server import HttpServer
+from crdtmesh.sdk.transport.resuming import Resumed
 from crdtmesh.sdk.transport.shortcut import open_stream
 from crdtmesh.wire.framed import SHORTCUT_METADATA
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2 as pb
@@ -176,6 +177,15 @@ async def test_a_key_is_good_for_one_connection_and_one_stream(served: Served, c
     first.cancel()
     for writer in writers:
         writer.close()
+
+
+async def test_stream_is_opened_again_if_its_key_has_expired(channel: Any) -> None:
+    async def open_call(failure: Any) -> Any:
+        invoke = actors_pb2_grpc.ActorsStub(channel).InvokeStream
+        return invoke([pb.CallBatch(id=[1])]) if failure else invoke(metadata=((SHORTCUT_METADATA, "expired"),))
+
+    with contextlib.closing(Resumed(open_call, "stream")) as replies:
+        assert [1] == (await anext(replies)).id
 
 
 async def test_node_falls_back_to_grpc_if_it_cannot_create_the_socket() -> None:
