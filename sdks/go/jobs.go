@@ -108,7 +108,9 @@ func (t *Turn) Submit(actor Actor, action string, argument any, options ...CallO
 		panic(err.Error())
 	}
 	t.Effect(actor, action, argument, options...)
-	if scope := t.metadata[scopeMetadata]; scope != "" && !isNamed {
+	// Delayed jobs with one due time start in the order of their IDs, so these must begin with the time.
+	isDelayed := termsOfCall(options).scheduled > 1
+	if scope := t.metadata[scopeMetadata]; scope != "" && !isNamed && !isDelayed {
 		return t.nameChildJob(scope)
 	}
 	return id

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"testing"
+	"time"
 )
 
 // copyingJob returns the turn of a job, and options that copy all of its metadata.
@@ -65,5 +66,12 @@ func TestChildJobHasTheSameIDInEveryAttempt(t *testing.T) {
 	}
 	if id == submit(first) {
 		t.Error("two submissions of one attempt share an ID")
+	}
+}
+
+func TestDelayedChildJobHasAnIDThatBeginsWithTheTime(t *testing.T) {
+	turn, _ := copyingJob()
+	if id := turn.Submit(turn.Actor("ledger"), "book", 1, After(time.Hour)); id[11] != '-' {
+		t.Errorf("expected a time and a hyphen, got %s", id)
 	}
 }

@@ -406,7 +406,8 @@ class Context(Generic[StateT]):
             named[JOB_ANSWERS_METADATA] = answers if isinstance(answers, str) else own_action_name(answers, self.ref)
         keep = at is None and delay is None
         self.effect(actor, action, payload, parent=parent, system=system, at=at, delay=delay, keep=keep, metadata=named)
-        if not job_id and (scope := self.metadata.get(SCOPE_METADATA)):
+        # Delayed jobs with one due time start in the order of their ids, so these must begin with the time.
+        if keep and not job_id and (scope := self.metadata.get(SCOPE_METADATA)):
             return self._asked().name_child_job(self.operation_id, scope, self.ref)
         return named[JOB_METADATA]
 

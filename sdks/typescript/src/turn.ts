@@ -256,7 +256,8 @@ export class Turn {
     }
     const { template, at, delay = 0 } = options
     const scope = this.metadata['crdtmesh.scope']
-    if (scope && !options.id) {
+    // Delayed jobs with one due time start in the order of their ids, so these must begin with the time.
+    if (scope && !options.id && !at && !delay) {
       // The node skips a submission that an earlier attempt of this job has stored, so a new random id would name no job.
       const { system, name, parent } = this.self
       const origin = [this.operationId, scope, system, name, parent, this.#asked().effects.length + 1]

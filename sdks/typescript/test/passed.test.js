@@ -81,3 +81,9 @@ test('a child job has the same id in every attempt', () => {
   assert.notEqual(first.submit('ledger', 'book', 1), id)
   assert.equal(first.submit('ledger', 'book', 1, { id: 'own' }), 'own')
 })
+
+test('a delayed child job has an id that begins with the time', () => {
+  for (const options of [{ delay: 1000 }, { at: new Date() }]) {
+    assert.match(new Turn(self, { metadata }).submit('ledger', 'book', 1, options), /^[0-9a-f]{11}-/)
+  }
+})

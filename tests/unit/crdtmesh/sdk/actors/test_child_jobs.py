@@ -1,5 +1,8 @@
 """The generated ids of jobs that a job submits."""
 
+from datetime import UTC, datetime
+from unittest import mock
+
 import pytest
 
 from crdtmesh.common.call_metadata import JOB_METADATA, SCOPE_METADATA
@@ -29,3 +32,12 @@ def test_ids_are_random_outside_a_job_where_an_operation_id_may_be_reused():
 
 def test_chosen_id_is_kept():
     assert ["own", "own"] == child_ids(job_id="own")
+
+
+@pytest.mark.parametrize("options", [{"delay": 60}, {"at": datetime(2040, 1, 1, tzinfo=UTC)}])
+def test_ids_of_delayed_jobs_sort_oldest_first(options):
+    ids = []
+    for second in range(8):
+        with mock.patch("time.time_ns", return_value=second * 10**9):
+            ids.append(child_ids(job=str(second), **options)[0])
+    assert sorted(ids) == ids
