@@ -34,6 +34,7 @@ from crdtmesh.runtime.events import (
     RemoteCallsQueued,
     RemoteWriteNested,
     StateConflict,
+    SubmissionSkipped,
     TurnAbandoned,
 )
 from crdtmesh.runtime.refusals import for_caller
@@ -158,6 +159,8 @@ def _log_advice(event: Advice) -> None:
         logs.event(_LOG, logging.WARNING, "actor.nested_event_write", actor=str(event.actor), detail=event.message)
     elif isinstance(event, EffectRequestedOffline):
         logs.event(_LOG, logging.WARNING, "actor.offline_effect", actor=str(event.actor), detail=event.message)
+    elif isinstance(event, SubmissionSkipped):
+        logs.event(_LOG, logging.WARNING, "actor.submission_skipped", actor=str(event.actor), detail=event.message)
     elif isinstance(event, EventIdsShared):
         logs.event(_LOG, logging.WARNING, "actor.shared_event_ids", actor=str(event.actor), detail=event.message)
     else:

@@ -304,6 +304,10 @@ actor.nested_event_write
     A projection's handler wrote through `ctx.actor`. If its event is retried after ten minutes, it writes again.
   > Use `ctx.effect(..., keep=True)`, which is committed with the event.
 
+actor.submission_skipped
+    A retry of a stateless actor submitted a job again. The job runs under its first id, so a new id names no job.
+  > If the handler uses the id that `submit` returns, choose that id with `job_id=`. Otherwise nothing.
+
 actor.offline_effect
     A task requested durable work in a partition. If the other side runs the task too, that work can be applied twice.
   > Check the targets' states after the partition. Request such work from a single-writer actor, or store your own ids.

@@ -125,6 +125,13 @@ class EffectRequestedOffline(NamedTuple):
     message: str
 
 
+class SubmissionSkipped(NamedTuple):
+    """A retried task of `actor` has submitted a job again, perhaps under a new id that names no job."""
+
+    actor: ActorAddress
+    message: str
+
+
 class OneWayCallFailed(NamedTuple):
     """A call that has no waiting caller has failed: a side effect, a topic's message, a timer or a delayed call."""
 
@@ -156,6 +163,7 @@ Advice = (
     | EventWriteNested
     | EventIdsShared
     | EffectRequestedOffline
+    | SubmissionSkipped
 )
 """The warnings about a program. Their sources limit how often they occur."""
 

@@ -29,7 +29,7 @@ from hashlib import blake2b
 from types import MappingProxyType
 from typing import Any, Final, NamedTuple
 
-from crdtmesh.common.call_metadata import CALL_ID_CHARS_MAX, CALL_ID_METADATA
+from crdtmesh.common.call_metadata import CALL_ID_CHARS_MAX, CALL_ID_METADATA, JOB_METADATA
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue, decode
 from crdtmesh.crdts.errors import CodecError
@@ -183,6 +183,14 @@ def is_named(call: DurableCall, system: str, call_id: str) -> bool:
     match call.call[:5] if isinstance(call.call, list | tuple) else None:
         case ((str(target), _, _), _, _, _, Mapping() as metadata):
             return target == system and metadata.get(CALL_ID_METADATA) == call_id
+    return False
+
+
+def submits_job(call: DurableCall) -> bool:
+    """Whether an outbox call is the submission of a job."""
+    match call.call[:5] if isinstance(call.call, list | tuple) else None:
+        case (_, _, _, _, Mapping() as metadata):
+            return JOB_METADATA in metadata
     return False
 
 

@@ -27,9 +27,10 @@ from crdtmesh.replication.state import operation_ids
 from crdtmesh.replication.state.durable_calls import BLOCK_TYPE
 from crdtmesh.replication.state.operation_ids import NO_JOBS_MS, Answer, IdSource
 from crdtmesh.replication.update import Update
-from crdtmesh.runtime.address import ActorAddress, state_key
+from crdtmesh.runtime.address import ActorAddress, declared_as, state_key
 from crdtmesh.runtime.definition import OPAQUE_TYPE
 from crdtmesh.runtime.errors import ErrorCode
+from crdtmesh.runtime.events import SubmissionSkipped
 from crdtmesh.runtime.messages import STATE_REPEATED, CallExtra, Operations, TurnEffects
 from crdtmesh.runtime.origins import without_route_id
 from crdtmesh.runtime.registry.instances import EXISTING_ONLY, Instances
@@ -46,6 +47,7 @@ from crdtmesh.runtime.state.durable_calls import (
     mark_if_immediate,
     problem_of,
     stored_call,
+    submits_job,
     turn_name,
 )
 from crdtmesh.runtime.state.history.offsets import delivery_in
@@ -102,6 +104,7 @@ class OutboxCalls:
         self._messages = messages
         self._index = index
         self._offline_advice = OfflineEffectAdvice(kernel)
+        self._reported_submitters: set[ActorAddress] = set()
         self.pending_routes = pending_routes
 
     def take(self, turn: Turn, workflow: Workflow, state: EntryKey) -> Workflow | None:
@@ -155,6 +158,7 @@ class OutboxCalls:
             kept = replica.read(operation_ids.ids_key(anchor))
             if operation_ids.held_since_ms(kept, name, owner, NO_JOBS_MS) < NO_JOBS_MS:
                 turn.has_written = True  # the reply waits for the commit of the earlier attempt
+                self._report_skipped_submission(turn)
                 return
             now_ms, until_ms = replica.ids_now_ms(self._kernel.wall_ms), replica.ids_until_ms(self._kernel.wall_ms)
             hold = operation_ids.adding(
@@ -170,6 +174,18 @@ class OutboxCalls:
             others.append((operation_ids.ids_key(anchor), hold))
         replica.apply(Update(key, operations, companions=others), wall_ms=self._kernel.wall_ms)
         turn.has_written = True
+
+    def _report_skipped_submission(self, turn: Turn) -> None:
+        """Warns once for each declared actor whose skipped outbox has a job, because its id may be a new one."""
+        actor = declared_as(turn.actor)
+        if actor in self._reported_submitters or not any(map(submits_job, turn.outbox_calls)):
+            return
+        self._reported_submitters.add(actor)
+        message = (
+            f"a retry of {turn.action[:64]!r} submitted a job that an earlier attempt has stored. The job keeps its "
+            "first id; if the handler uses the id, choose it with job_id"
+        )
+        self._kernel.emit(SubmissionSkipped(actor, message))
 
     def refusal(self, turn: Turn, workflow: Workflow) -> tuple[ErrorCode, str] | None:
         """Returns why the durable calls, jobs or message that a turn requests cannot be stored, or None if they can."""
