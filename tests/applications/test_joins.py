@@ -240,3 +240,22 @@ def test_voter_with_a_new_disk_counts_once_its_only_source_is_removed(source_vot
         assert ["new"] == await cluster.client("n3").invoke("shop", "account", "add", "new")
 
     simulate(scenario)
+
+
+@pytest.mark.parametrize(("offline_s", "expected"), [(0.5, ["old", "missed", "new"]), (60, ["old", "new"])])
+def test_local_writer_at_a_restarted_node_waits_briefly_for_links(offline_s, expected):
+    async def scenario(cluster, machines):
+        await cluster.client("n1").invoke("shop", "cart", "add", "old")
+        await machines.wait(1)
+        cluster.crash("n1")
+        await machines.wait(20)
+        await cluster.client("n2").invoke("shop", "cart", "add", "missed")
+        await machines.wait(1)
+
+        cluster.partition("n1")
+        cluster.restart("n1")
+        healing = asyncio.get_running_loop().call_later(offline_s, cluster.heal)
+        assert expected == await cluster.client("n1").invoke("shop", "cart", "add", "new", timeout=4)
+        healing.cancel()
+
+    simulate(scenario, absent=())

@@ -111,6 +111,7 @@ class Lease:
         self.majority = 1
         self._is_held = self._is_suspended = False
         self._expects_voters = False
+        self._is_returning = False
         self._wanted_until_ns = self._renew_ns = 0
         # The requests of early renewals since the last periodic one.
         self._early_requests = 0
@@ -136,6 +137,11 @@ class Lease:
     def awaits_voters(self) -> bool:
         """Whether this node has yet to learn if it joins a mesh or bootstraps one."""
         return self._expects_voters and not self.voters
+
+    @property
+    def awaits_first_majority(self) -> bool:
+        """Whether this node has restarted with other voters, has had no majority since, and still expects one."""
+        return self._is_returning and self.state is LeaseState.WAITING
 
     # --- commands
 
@@ -260,6 +266,7 @@ class Lease:
 
     def loaded(self) -> None:
         """Sets the state to WAITING until the next evaluation, which reads the voter list that was loaded from disk."""
+        self._is_returning = bool(self._lists.of(MESH_SYSTEM) - {self._kernel.node})
         self.state, self.until_ns = LeaseState.WAITING, 0
 
     def on_answer(self, peer: str, answer: quorum_wire.Refused) -> None:
@@ -376,6 +383,7 @@ class Lease:
         self._notice_expiry()
         if not self._has_majority and self._kernel.now_ns < self.until_ns:
             self._has_majority = True
+            self._is_returning = False
             self._round = self._needed_round = self._round + 1
 
     def _state_now(self, *, is_wanted: bool) -> LeaseState:

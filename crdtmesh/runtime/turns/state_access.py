@@ -49,6 +49,10 @@ _NO_BALLOT: Final = "compare_and_set and swap need a majority, but this entry's 
 # calls can fail long before their own default timeout of one minute.
 LOAD_TIMEOUT_NS: Final = 5_000_000_000
 
+# How long the states without a ballot wait for a restarted node's first links. It is short because the node may be
+# offline, and then these actors must still run.
+_FIRST_LINKS_NS: Final = 2_000_000_000
+
 
 class StateAccess:
     """The reads, updates and loads that this node performs without a host.
@@ -71,6 +75,7 @@ class StateAccess:
         self._registers = RegisterUpdates(kernel, replies, results.deduplication, encode_state)
         self._timers = kernel.timers
         self._loads = 0
+        self._first_links_until_ns: int | None = None
         self.activations: dict[EntryKey, Activation] = {}
         self.displaced: list[Turn] = []
         self.loads: dict[Hashable, Activation] = {}
@@ -96,13 +101,26 @@ class StateAccess:
         for the whole catch-up instead could take minutes.
         """
         activation.claim.needs_reload = False
-        if not (activation.definition.overwrites_locally and self._replica.lease.is_catching_up(now_ns)):
+        timeout_ns = self._refresh_timeout_ns(now_ns) if activation.definition.overwrites_locally else 0
+        if not timeout_ns:
             return False
         self._loads += 1
         ticket = ("load", self._loads)
         self.refreshes[ticket] = activation
-        self._replica.read_at(key, level=MAJORITY, ticket=ticket, timeout_ns=LOAD_TIMEOUT_NS, now_ns=now_ns)
+        self._replica.read_at(key, level=MAJORITY, ticket=ticket, timeout_ns=timeout_ns, now_ns=now_ns)
         return True
+
+    def _refresh_timeout_ns(self, now_ns: int) -> int:
+        """Returns how long `_refresh` may wait for a majority; 0 if the local state is to be used at once."""
+        lease = self._replica.lease
+        if lease.is_catching_up(now_ns):
+            return LOAD_TIMEOUT_NS
+        if not lease.awaits_first_majority:
+            return 0
+        # The wait begins with the first activation, because a node starts its hosts before it contacts its peers.
+        if self._first_links_until_ns is None:
+            self._first_links_until_ns = now_ns + _FIRST_LINKS_NS
+        return max(0, self._first_links_until_ns - now_ns)
 
     def ask(self, activation: Activation, *, now_ns: int, timeout_ns: int = LOAD_TIMEOUT_NS) -> None:
         """Requests a promise and the current state from a majority (the prepare phase of Paxos)."""
