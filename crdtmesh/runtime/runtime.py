@@ -524,12 +524,12 @@ class Runtime:
         if self._router.is_draining:
             raise ShuttingDown
         if self._subscribers.add(subscriber, topic):
-            self._kernel.has_topic_changes = True
+            self._kernel.has_offer_changes = True
 
     def unsubscribe(self, subscriber: CallerId) -> None:
         """Ends a client's subscription."""
         if self._subscribers.remove(subscriber):
-            self._kernel.has_topic_changes = True
+            self._kernel.has_offer_changes = True
 
     def publish(self, topic: Topic, message: ChannelMessage) -> None:
         """Publishes a message from the node itself to the subscribed clients on all nodes."""
@@ -1055,9 +1055,9 @@ class Runtime:
         return callers
 
     def take_events(self) -> list[Event]:
-        """Removes and returns the queued events, in order. One `OffersChanged` covers all changes of topics."""
+        """Removes and returns the queued events, in order. One `OffersChanged` comes last, and covers all changes."""
         events, self._kernel.events = self._kernel.events, []
-        if self._kernel.has_topic_changes:
-            self._kernel.has_topic_changes = False
+        if self._kernel.has_offer_changes:
+            self._kernel.has_offer_changes = False
             events.append(OffersChanged())
         return events

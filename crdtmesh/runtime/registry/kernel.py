@@ -86,7 +86,7 @@ class Kernel:
         timers: the timers of all components. The deadlines of turns are tracked separately.
         events: the events for the node's engine, in order.
         has_host_changes: see `Runtime.has_host_changes`.
-        has_topic_changes: the topics of this node's clients have changed since the events were last taken.
+        has_offer_changes: whether the offers or topics have changed since `Runtime.take_events`.
         callbacks: the callbacks for each `Need`, in the order in which they are called.
         awaited_rights: the bounded counters whose rights this node has yet to reclaim after a restart. *Rights* are a
             node's share of a counter.
@@ -120,7 +120,7 @@ class Kernel:
         self.timers: Final[Timers[TimedTask]] = Timers()
         self.events: list[Event] = []
         self.has_host_changes = False
-        self.has_topic_changes = False
+        self.has_offer_changes = False
         self.callbacks: Final[dict[Need, tuple[Callable[[Any, int], None], ...]]] = {}
         self.awaited_rights: frozenset[EntryKey] = frozenset()
         self.view_tables: dict[ActorAddress, ViewTable] = {}
@@ -174,9 +174,11 @@ class Kernel:
 
     def emit(self, event: Event) -> None:
         """Queues an event for the node's engine, which collects it with `Runtime.take_events`."""
-        self.events.append(event)
         if isinstance(event, OffersChanged):
             self.has_host_changes = True
+            self.has_offer_changes = True  # an announcement for each host would take quadratic time
+        else:
+            self.events.append(event)
 
     def delegate(self, need: Need, subject: Any, now_ns: int) -> None:
         """Calls the callbacks that are registered for `need`, in order, and passes `subject` to each."""

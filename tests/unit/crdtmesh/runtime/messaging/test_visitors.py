@@ -5,7 +5,6 @@ from unittest.mock import patch
 
 import pytest
 
-from crdtmesh.engine.announcement_pacer import UNPACED_MAX
 from crdtmesh.node.actors.announcer import Announcer
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.durable.timer_registry import SLICE, TimerRegistry
@@ -50,24 +49,35 @@ async def test_visit_rechecks_no_instance_at_any_node(cluster):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", ["", "reader"])
 @simulated(system, seeds=1)
-async def test_many_clients_share_announcements_when_they_come_and_go(cluster, name):
-    client, topics = cluster.client("n1"), [f"user-{number}" for number in range(2 * UNPACED_MAX)]
+async def test_many_readers_share_announcements_when_they_come_and_go(cluster):
+    client, topics = cluster.client("n1"), [f"user-{number}" for number in range(64)]
     await client.invoke(SYSTEM, "first", "check", parent="device")
-    streams = [client.subscribe(SYSTEM, topic, name=name) for topic in topics]
-    firsts = [asyncio.ensure_future(anext(stream)) for stream in streams[:UNPACED_MAX]]
-    await asyncio.sleep(3)
+    streams = [client.subscribe(SYSTEM, topic, name="reader") for topic in topics]
     with patch.object(Announcer, "announce", autospec=True, side_effect=Announcer.announce) as announce:
-        for stream in streams[UNPACED_MAX:]:
-            firsts.append(asyncio.ensure_future(anext(stream)))
-            await asyncio.sleep(0.001)
+        firsts = [asyncio.ensure_future(anext(stream)) for stream in streams]
         await asyncio.sleep(1)
-        await asyncio.gather(*(cluster.client("n2").publish(SYSTEM, each, each, keep=bool(name)) for each in topics))
+        await asyncio.gather(*(cluster.client("n2").publish(SYSTEM, each, each, keep=True) for each in topics))
         assert topics == [message.value for message in await asyncio.gather(*firsts)]
         await asyncio.gather(*(stream.aclose() for stream in streams))
         await asyncio.sleep(1)
-    assert announce.call_count < UNPACED_MAX // 2
+    assert announce.call_count < len(topics) // 2
+
+
+@pytest.mark.slow
+@simulated(system, seeds=1)
+async def test_crowded_node_announces_a_new_subscriber_without_delay(cluster):
+    client, publisher = cluster.client("n1"), cluster.client("n2")
+    await publisher.invoke(SYSTEM, "first", "check", parent="device")
+    firsts = [asyncio.ensure_future(anext(client.subscribe(SYSTEM, "crowd"))) for _ in range(600)]
+    await asyncio.sleep(1)
+    for topic in "room", "reply":
+        firsts.append(asyncio.ensure_future(anext(client.subscribe(SYSTEM, topic))))
+        await asyncio.sleep(0.02)
+    for topic in "reply", "room", "crowd":
+        await publisher.publish(SYSTEM, topic, 1)
+    _, missed = await asyncio.wait(firsts, timeout=1)
+    assert set() == missed
 
 
 def test_subscriptions_of_one_pass_share_an_announcement():
