@@ -22,6 +22,7 @@ from typing import Final
 from mypy_extensions import mypyc_attr
 
 from crdtmesh.engine.action_times import Answers
+from crdtmesh.engine.announcement_pacer import AnnouncementPacer
 from crdtmesh.engine.caller_names import CallerNames
 from crdtmesh.engine.commit_tickets import CommitTickets
 from crdtmesh.engine.commits import Commits
@@ -52,7 +53,7 @@ from crdtmesh.replication.outputs import (
 from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.watch.watches import Watches, WatchOptions, WatchTicket
 from crdtmesh.runtime.definition import ActorDefinition
-from crdtmesh.runtime.events import CallsQueued, DefinitionsConflict, RateIgnored, TurnAbandoned
+from crdtmesh.runtime.events import CallsQueued, DefinitionsConflict, OffersChanged, RateIgnored, TurnAbandoned
 from crdtmesh.runtime.messages import CallerId, CallFailure, HostId, Operations, Outgoing, ToPeer
 from crdtmesh.runtime.messaging.subscribers import Topic
 from crdtmesh.runtime.registry.state_entries import StateEntries
@@ -153,6 +154,8 @@ class Engine:
         self.shutdown_begun = asyncio.Event()
         self._reports = Reports(self.hooks, self.counters)
         self.client_rejected = self._reports.client_rejected
+        announce = partial(self._reports.runtime_event, OffersChanged())
+        self._announcements = AnnouncementPacer(self.runtime, self._sinks, clock_ns, announce)
 
     def woken(self) -> Runtime:
         """Returns the actor runtime, ready for a command, and schedules the engine to process that command's outputs.
@@ -223,7 +226,7 @@ class Engine:
             self.woken().caller_lost(caller)
 
     def open_subscriber(self, sink: SubscriberSink, topic: Topic) -> CallerId:
-        """Registers a subscriber to a topic. Peers can learn of it once `committed` has returned.
+        """Registers a subscriber to a topic. Peers can learn of it once `announced` has returned.
 
         Raises:
             RuntimeRefusal: the topic is invalid, or there are too many subscribers. Nothing was registered.
@@ -232,7 +235,17 @@ class Engine:
         self.runtime.subscribe(subscriber, topic)
         self._sinks.subscribers[subscriber] = sink
         self._runtime_events()
+        self.wake()
         return subscriber
+
+    async def announced(self) -> None:
+        """Waits until this node's announcement of its present subscribers is on disk.
+
+        Raises:
+            CommitLost: the disk failed.
+        """
+        await self._announcements.announced()
+        await self.committed()
 
     def close_subscriber(self, subscriber: CallerId) -> None:
         """Unregisters a subscriber."""
@@ -619,13 +632,21 @@ class Engine:
 
     def _runtime_events(self) -> None:
         for event in self.runtime.take_events():
-            self._reports.runtime_event(event)
+            if isinstance(event, OffersChanged):
+                self._announcements.changed()
+            else:
+                self._reports.runtime_event(event)
             if isinstance(event, DefinitionsConflict | TurnAbandoned | CallsQueued | RateIgnored):
                 self._sinks.notice(event.hosts, event.message)
+        self._announcements.tick()
 
     def _arm(self, now_ns: int) -> None:
         due_ns = self.replica.next_deadline_ns()
-        for other_ns in (self.runtime.next_deadline_ns(), self.watches.watches.next_deadline_ns()):
+        for other_ns in (
+            self.runtime.next_deadline_ns(),
+            self.watches.watches.next_deadline_ns(),
+            self._announcements.next_ns(),
+        ):
             if other_ns is not None and (due_ns is None or other_ns < due_ns):
                 due_ns = other_ns
         self._timer.arm(due_ns, now_ns=now_ns)

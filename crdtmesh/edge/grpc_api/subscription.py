@@ -82,7 +82,7 @@ async def subscribe(
     subscription = Subscription()
     subscriber = engine.open_subscriber(subscription, Topic(request.system or system, request.topic))
     try:
-        await engine.committed()
+        await engine.announced()
         await context.send_initial_metadata(())
         while True:
             message = _to_proto(*await subscription.next())

@@ -66,6 +66,22 @@ async def test_many_readers_share_announcements_when_they_come_and_go(cluster):
 
 @pytest.mark.slow
 @simulated(system, seeds=1)
+async def test_burst_of_different_topics_is_announced_in_batches(cluster):
+    client, topics = cluster.client("n1"), [f"user-{number}" for number in range(400)]
+    await client.invoke(SYSTEM, "first", "check", parent="device")
+    firsts = []
+    with patch.object(Announcer, "announce", autospec=True, side_effect=Announcer.announce) as announce:
+        for topic in topics:
+            firsts.append(asyncio.ensure_future(anext(client.subscribe(SYSTEM, topic))))
+            await asyncio.sleep(0.001)
+        await asyncio.sleep(0.1)
+    await asyncio.gather(*(cluster.client("n2").publish(SYSTEM, each, each) for each in topics))
+    assert topics == [message.value for message in await asyncio.gather(*firsts)]
+    assert announce.call_count < 300
+
+
+@pytest.mark.slow
+@simulated(system, seeds=1)
 async def test_crowded_node_announces_a_new_subscriber_without_delay(cluster):
     client, publisher = cluster.client("n1"), cluster.client("n2")
     await publisher.invoke(SYSTEM, "first", "check", parent="device")
