@@ -1,0 +1,59 @@
+"""A publisher's reply action gets the subscriber's result, also if the message is delivered again."""
+
+from typing import Any
+from unittest import mock
+
+import pytest
+
+from crdtmesh.runtime.durable.completions import Completions
+from crdtmesh.sdk import Context, PNCounter, Retry, System, action, listens
+from crdtmesh.testing import SimulatedCluster, simulated
+
+
+def shop(state: type, outcomes: list[Any]) -> System:
+    """Returns a system whose subscriber has this state, and returns or raises the next outcome in each run."""
+    system = System("shop")
+    book = mock.Mock(side_effect=outcomes)
+
+    @system.actor("checkout", state=dict)
+    class Checkout:
+        @action
+        def buy(self, ctx: Context) -> None:
+            ctx.broadcast("orders", "milk", keep=True, answers="booked")
+
+        @action
+        def booked(self, ctx: Context, receipt: str | None = None) -> None:
+            ctx.state.setdefault("replies", []).append("failed" if ctx.failure else receipt)
+
+        @action
+        def replies(self, ctx: Context) -> list[str | None]:
+            return ctx.state["replies"]
+
+    @system.actor("billing", state=state)
+    class Billing:
+        @action(retry=Retry(attempts=1))
+        @listens("orders")
+        def ordered(self, ctx: Context, item: str) -> str:
+            return book(item)
+
+    return system
+
+
+@pytest.mark.parametrize("state", [dict, PNCounter])
+@pytest.mark.parametrize(("size_bytes", "outage"), [(10, "1h"), (4_000, "1s"), (4_000, "1h")])
+def test_result_survives_a_crash_before_its_reply_is_stored(state: type, size_bytes: int, outage: str) -> None:
+    receipt = "r" * size_bytes
+
+    @simulated(shop(state, [receipt]), count=1, seeds=[1])
+    async def run(cluster: SimulatedCluster) -> None:
+        client = cluster.client()
+        with mock.patch.object(Completions, "complete"):
+            await client.invoke("shop", "checkout", "buy")
+            await cluster.advance("1s")
+            cluster.crash("n1")
+        await cluster.advance(outage)
+        await cluster.recover()
+        await cluster.settle()
+        assert [receipt] == await client.invoke("shop", "checkout", "replies")
+
+    run()
