@@ -23,7 +23,7 @@ from crdtmesh.runtime.durable.dead_letters import DeadLetters
 from crdtmesh.runtime.durable.jobs.reply_actions import answer_submission
 from crdtmesh.runtime.durable.retry import reason_of
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
-from crdtmesh.runtime.durable.task import ScheduledCall
+from crdtmesh.runtime.durable.task import FORCED_NOTE, ScheduledCall
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.events import OneWayCallFailed
 from crdtmesh.runtime.messages import NO_PAYLOAD, STATE_REPEATED, CallFailure
@@ -145,7 +145,11 @@ class Completions:
         if not task.about.notes.get(ANSWERS):
             return
         assert task.caller is not None
-        metadata = {OPERATION_METADATA: f"{task.metadata[OPERATION_METADATA]}-answer", **trace_context(task.metadata)}
+        operation_id = f"{task.metadata[OPERATION_METADATA]}-answer"
+        is_retried = FORCED_NOTE in task.about.notes
+        if is_retried and not isinstance(answer, CallFailure):
+            operation_id += "-retried"  # otherwise the publisher skips the result as a duplicate of the failure
+        metadata = {OPERATION_METADATA: operation_id, **trace_context(task.metadata)}
         action, _, message = str(task.about.notes[ANSWERS]).partition(ANSWERED_SEPARATOR)
         if message:
             metadata[MESSAGE_METADATA] = message

@@ -57,3 +57,18 @@ def test_result_survives_a_crash_before_its_reply_is_stored(state: type, size_by
         assert [receipt] == await client.invoke("shop", "checkout", "replies")
 
     run()
+
+
+@pytest.mark.parametrize("pause", ["1s", "1h"])
+def test_result_of_a_retried_dead_letter_follows_its_failure(pause: str) -> None:
+    @simulated(shop(dict, [ConnectionError(), "receipt"]), count=1, seeds=[1])
+    async def run(cluster: SimulatedCluster) -> None:
+        client = cluster.client()
+        await client.invoke("shop", "checkout", "buy")
+        await cluster.advance(pause)
+        (dead_letter,) = await cluster.dead_letters()
+        await client.retry_calls(dead_letter.id)
+        await cluster.settle()
+        assert ["failed", "receipt"] == await client.invoke("shop", "checkout", "replies")
+
+    run()
