@@ -304,6 +304,10 @@ actor.nested_event_write
     A projection's handler wrote through `ctx.actor`. If its event is retried after ten minutes, it writes again.
   > Use `ctx.effect(..., keep=True)`, which is committed with the event.
 
+actor.result_not_stored
+    A message was redelivered, and its subscriber had not stored the result. The publisher's reply action gets no value.
+  > Keep results below 8 KiB, or send them with `ctx.effect(..., keep=True)`.
+
 actor.submission_skipped
     A retry of a stateless actor submitted a job again. The job runs under its first id, so a new id names no job.
   > If the handler uses the id that `submit` returns, choose that id with `job_id=`. Otherwise nothing.

@@ -125,6 +125,12 @@ class EffectRequestedOffline(NamedTuple):
     message: str
 
 
+class ResultNotStored(NamedTuple):
+    """A message was redelivered to `actor`, which had not stored its result, so the reply action gets no value."""
+
+    actor: ActorAddress
+
+
 class SubmissionSkipped(NamedTuple):
     """A retried task of `actor` has submitted a job again, perhaps under a new id that names no job."""
 
@@ -163,6 +169,7 @@ Advice = (
     | EventWriteNested
     | EventIdsShared
     | EffectRequestedOffline
+    | ResultNotStored
     | SubmissionSkipped
 )
 """The warnings about a program. Their sources limit how often they occur."""

@@ -5,6 +5,7 @@ from unittest import mock
 
 import pytest
 
+from crdtmesh.engine import reports
 from crdtmesh.runtime.durable.completions import Completions
 from crdtmesh.sdk import Context, PNCounter, Retry, System, action, listens
 from crdtmesh.testing import SimulatedCluster, simulated
@@ -39,11 +40,7 @@ def shop(state: type, outcomes: list[Any]) -> System:
     return system
 
 
-@pytest.mark.parametrize("state", [dict, PNCounter])
-@pytest.mark.parametrize(("size_bytes", "outage"), [(10, "1h"), (4_000, "1s"), (4_000, "1h")])
-def test_result_survives_a_crash_before_its_reply_is_stored(state: type, size_bytes: int, outage: str) -> None:
-    receipt = "r" * size_bytes
-
+def check_reply_after_crash(state: type, receipt: str, outage: str, expected: str | None) -> None:
     @simulated(shop(state, [receipt]), count=1, seeds=[1])
     async def run(cluster: SimulatedCluster) -> None:
         client = cluster.client()
@@ -54,9 +51,22 @@ def test_result_survives_a_crash_before_its_reply_is_stored(state: type, size_by
         await cluster.advance(outage)
         await cluster.recover()
         await cluster.settle()
-        assert [receipt] == await client.invoke("shop", "checkout", "replies")
+        assert [expected] == await client.invoke("shop", "checkout", "replies")
 
     run()
+
+
+@pytest.mark.parametrize("state", [dict, PNCounter])
+@pytest.mark.parametrize(("size_bytes", "outage"), [(10, "1h"), (4_000, "1s"), (4_000, "1h")])
+def test_result_survives_a_crash_before_its_reply_is_stored(state: type, size_bytes: int, outage: str) -> None:
+    receipt = "r" * size_bytes
+    check_reply_after_crash(state, receipt, outage, expected=receipt)
+
+
+def test_node_warns_if_a_redelivery_finds_no_stored_result() -> None:
+    with mock.patch.object(reports.logs, "event") as log:
+        check_reply_after_crash(dict, "r" * 9_000, "1s", expected=None)
+    assert "actor.result_not_stored" in str(log.call_args_list)
 
 
 @pytest.mark.parametrize("pause", ["1s", "1h"])
