@@ -293,7 +293,7 @@ class Parts:
             kernel.timers,
             {
                 TimedTask.RETRY: (self.router.retry, self.router.next_retry_ns),
-                TimedTask.RESUME: (self.lifecycle.resume, self.turns.state_access.pauses.next_ns),
+                TimedTask.RESUME: (self.lifecycle.resume, self.turns.state_access.next_ns),
                 TimedTask.MOVE: (self.lifecycle.move, self.lifecycle.next_move_ns),
                 TimedTask.PASSIVATE: (self.lifecycle.passivate, self.lifecycle.next_idle_ns),
                 TimedTask.DECIDE: (self.in_doubt_writes.tick, self.in_doubt_writes.next_ns),

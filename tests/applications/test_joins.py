@@ -259,3 +259,17 @@ def test_local_writer_at_a_restarted_node_waits_briefly_for_links(offline_s, exp
         healing.cancel()
 
     simulate(scenario, absent=())
+
+
+@pytest.mark.parametrize("timeout_s", [0.25, 1])
+def test_local_writer_meets_a_short_timeout_after_an_offline_restart(timeout_s):
+    async def scenario(cluster, machines):
+        await cluster.client("n1").invoke("shop", "cart", "add", "old")
+        await machines.wait(1)
+        for node in cluster.names:
+            cluster.crash(node)
+        cluster.restart("n1")
+        await machines.wait(0.5)
+        assert ["old", "new"] == await cluster.client("n1").invoke("shop", "cart", "add", "new", timeout=timeout_s)
+
+    simulate(scenario, absent=())

@@ -240,11 +240,14 @@ class Lifecycle:
     def resume(self, *, now_ns: int) -> None:
         """Retries the updates that wait for a ballot.
 
-        Also requests a new ballot for each preempted activation whose backoff has ended.
+        Also requests a new ballot for each preempted activation whose backoff has ended, and starts the calls that can
+        no longer wait for a refresh of their state.
         """
         state_access = self._turns.state_access
         turns, state_access.displaced = state_access.displaced, []
         self._place_again(turns, now_ns)
+        for activation in state_access.abandon_refreshes(now_ns):
+            self.end_load(activation, now_ns=now_ns)
         for activation in state_access.pauses.due(now_ns):
             if activation.phase is Phase.LOADING or (activation.phase is not Phase.COLD and activation.late_answers):
                 self._kernel.delegate(Need.BALLOT, activation, now_ns)

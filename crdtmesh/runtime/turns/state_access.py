@@ -53,6 +53,9 @@ LOAD_TIMEOUT_NS: Final = 5_000_000_000
 # offline, and then these actors must still run.
 _FIRST_LINKS_NS: Final = 2_000_000_000
 
+# How often that wait is compared with the deadlines of the waiting calls.
+_REFRESH_CHECK_NS: Final = 50_000_000
+
 
 class StateAccess:
     """The reads, updates and loads that this node performs without a host.
@@ -107,6 +110,7 @@ class StateAccess:
         self._loads += 1
         ticket = ("load", self._loads)
         self.refreshes[ticket] = activation
+        self._timers.arm_by(TimedTask.RESUME, now_ns + _REFRESH_CHECK_NS)
         self._replica.read_at(key, level=MAJORITY, ticket=ticket, timeout_ns=timeout_ns, now_ns=now_ns)
         return True
 
@@ -121,6 +125,29 @@ class StateAccess:
         if self._first_links_until_ns is None:
             self._first_links_until_ns = now_ns + _FIRST_LINKS_NS
         return max(0, self._first_links_until_ns - now_ns)
+
+    def abandon_refreshes(self, now_ns: int) -> list[Activation]:
+        """Ends each refresh that has used half of a call's time, unless a majority answers. Returns their activations.
+
+        These actors work offline, so a call with a short timeout must not fail for lack of a majority.
+        """
+        lease = self._replica.lease
+        if now_ns < lease.until_ns or lease.is_catching_up(now_ns):
+            return []
+        tickets = [
+            ticket
+            for ticket, activation in self.refreshes.items()
+            if any(turn.deadline_ns - now_ns <= now_ns - turn.queued_ns for turn in activation.mailbox)
+        ]
+        return [self.refreshes.pop(ticket) for ticket in tickets]
+
+    def next_ns(self) -> int | None:
+        """Returns when a backoff ends or `abandon_refreshes` is due; None if no activation waits for either."""
+        backoff_ns = self.pauses.next_ns()
+        if not self.refreshes:
+            return backoff_ns
+        check_ns = self._kernel.now_ns + _REFRESH_CHECK_NS
+        return check_ns if backoff_ns is None else min(backoff_ns, check_ns)
 
     def ask(self, activation: Activation, *, now_ns: int, timeout_ns: int = LOAD_TIMEOUT_NS) -> None:
         """Requests a promise and the current state from a majority (the prepare phase of Paxos)."""
