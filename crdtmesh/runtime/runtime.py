@@ -853,7 +853,7 @@ class Runtime:
     def slept(self, suspended_ns: int) -> None:
         """Handles the end of a sleep, during which the monotonic clock stood still for `suspended_ns`."""
         self._kernel.slept(suspended_ns)
-        self._lifecycle.ask_again()
+        self._lifecycle.slept()
 
     def prepare_to_join(self) -> None:
         """Prepares this node to leave its single-node mesh and join another mesh, which may have other states.

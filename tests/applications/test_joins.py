@@ -273,3 +273,18 @@ def test_local_writer_meets_a_short_timeout_after_an_offline_restart(timeout_s):
         assert ["old", "new"] == await cluster.client("n1").invoke("shop", "cart", "add", "new", timeout=timeout_s)
 
     simulate(scenario, absent=())
+
+
+@pytest.mark.parametrize(("sleeper", "other"), [("n1", "n2"), ("n2", "n3"), ("n3", "n1")])
+def test_local_writer_keeps_what_was_written_during_each_sleep_of_a_node(sleeper, other):
+    async def scenario(cluster, machines):
+        items = await cluster.client(sleeper).invoke("shop", "cart", "add", "old")
+        for _ in range(2):
+            await machines.wait(5)
+            cluster.pause(sleeper, 20)
+            await machines.wait(18)
+            await cluster.client(other).invoke("shop", "cart", "add", "missed")
+            items += ["missed", "new"]
+            assert items == await cluster.client(sleeper).invoke("shop", "cart", "add", "new")
+
+    simulate(scenario, absent=())

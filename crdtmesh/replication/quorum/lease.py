@@ -140,7 +140,7 @@ class Lease:
 
     @property
     def awaits_first_majority(self) -> bool:
-        """Whether this node has restarted with other voters, has had no majority since, and still expects one."""
+        """Whether this node has restarted or slept, has had no majority of the voters since, and still expects one."""
         return self._is_returning and self.state is LeaseState.WAITING
 
     # --- commands
@@ -189,6 +189,7 @@ class Lease:
         self._answered.clear()
         self.clock.slept(suspended_ns, now_ns=now_ns)
         self._count_answers()
+        self._is_returning = bool(self.voters) and not self._has_majority
 
     def begin_catch_up(self) -> int:
         """Starts to fetch the events that the linked peers have now. Returns the round to pass to `has_caught_up`.

@@ -366,8 +366,17 @@ class Lifecycle:
     def peer_up(self) -> None:
         """Makes the opaque states without a ballot load again, if the link returns this node to a majority."""
         if self._kernel.replica.lease.is_catching_up(self._kernel.now_ns):
-            for activation in self.by_key.values():
-                activation.claim.needs_reload |= activation.definition.overwrites_locally
+            self._reload_local_writers()
+
+    def slept(self) -> None:
+        """Makes all opaque states load again, because their actors may have run elsewhere during the sleep."""
+        self.ask_again()
+        self._turns.state_access.slept()
+        self._reload_local_writers()
+
+    def _reload_local_writers(self) -> None:
+        for activation in self.by_key.values():
+            activation.claim.needs_reload |= activation.definition.overwrites_locally
 
     def move(self, *, now_ns: int) -> None:
         """Checks the next batch of `SLICE` activations, and drains each one that should now run on another node."""

@@ -49,8 +49,8 @@ _NO_BALLOT: Final = "compare_and_set and swap need a majority, but this entry's 
 # calls can fail long before their own default timeout of one minute.
 LOAD_TIMEOUT_NS: Final = 5_000_000_000
 
-# How long the states without a ballot wait for a restarted node's first links. It is short because the node may be
-# offline, and then these actors must still run.
+# How long the states without a ballot wait for the first links after a restart or a sleep. It is short because the node
+# may be offline, and then these actors must still run.
 _FIRST_LINKS_NS: Final = 2_000_000_000
 
 # How often that wait is compared with the deadlines of the waiting calls.
@@ -125,6 +125,10 @@ class StateAccess:
         if self._first_links_until_ns is None:
             self._first_links_until_ns = now_ns + _FIRST_LINKS_NS
         return max(0, self._first_links_until_ns - now_ns)
+
+    def slept(self) -> None:
+        """Allows another wait for the first links, as after a restart."""
+        self._first_links_until_ns = None
 
     def abandon_refreshes(self, now_ns: int) -> list[Activation]:
         """Ends each refresh that has used half of a call's time, unless a majority answers. Returns their activations.
