@@ -6,8 +6,9 @@ import asyncio
 import json
 import secrets
 import time
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Callable
 from contextlib import aclosing, suppress
+from functools import partial
 from typing import TYPE_CHECKING, Final, TypeVar
 
 import click
@@ -15,9 +16,9 @@ import click
 from crdtmesh.cli.support.client import client_command, fail, split_name
 from crdtmesh.cli.support.progress import Progress
 from crdtmesh.cli.support.tables import echo
-from crdtmesh.common.call_metadata import FORCE_METADATA, REBUILD_ACTION, REBUILD_TOPIC
+from crdtmesh.common.call_metadata import FORCE_METADATA, REBUILD_ACTION, REBUILD_TOPIC, UNKNOWN_INSTANCE
 from crdtmesh.errors import ConfigError
-from crdtmesh.sdk.errors import CallError, HandlerError, UnknownAction
+from crdtmesh.sdk.errors import CallError, HandlerError, InvalidRequest, Refused, UnknownAction
 from crdtmesh.sdk.transport.refs import ActorRef
 
 if TYPE_CHECKING:
@@ -80,18 +81,32 @@ async def _show_replay(client: Client, system: str, operation_id: str, progress:
                         progress.detail = f", {done} of {total} events"
 
 
+async def _if_existing(invoke: Callable[..., Awaitable[int]]) -> int | None:
+    """Calls a listed instance. Returns None if it was deleted meanwhile, because a plain call would create it again."""
+    try:
+        return await invoke(existing=True)
+    except InvalidRequest:  # the option is refused while a member runs 0.2.0
+        return await invoke()
+    except Refused as refusal:
+        if refusal.reason != UNKNOWN_INSTANCE:
+            raise
+        return None
+
+
 async def _rebuild_actors(
     client: Client, ref: ActorRef, *, force: bool, timeout_s: float, output: str
 ) -> tuple[int, int]:
     """Returns the number of actors and of events. If a handler fails, the command fails after trying all actors."""
-    actors = ([] if ref.parent else await client.instances(ref.system, parent=ref.name)) or [ref]
+    listed = [] if ref.parent else await client.instances(ref.system, parent=ref.name)
+    actors = listed or [ref]
     progress = Progress("actors", len(actors), output)
-    events, failures = 0, []
+    count, events, failures = 0, 0, []
     try:
         for done, each in enumerate(actors):
             operation_id, progress.detail = secrets.token_hex(16), ""
             replay = asyncio.create_task(_show_replay(client, each.system, operation_id, progress))
-            call = client.invoke(
+            invoke = partial(
+                client.invoke,
                 *(each.system, each.name, REBUILD_ACTION),
                 parent=each.parent,
                 timeout=timeout_s,
@@ -100,7 +115,10 @@ async def _rebuild_actors(
                 returns=int,
             )
             try:
-                events += await _shown(call, progress, done)
+                replayed = await _shown(_if_existing(invoke) if listed else invoke(), progress, done)
+                if replayed is not None:
+                    count += 1
+                    events += replayed
             except HandlerError as error:
                 if len(actors) == 1:
                     raise
@@ -115,7 +133,7 @@ async def _rebuild_actors(
             echo(line, err=True)
         summary = f"{len(failures)} of {len(actors)} actors were not rebuilt and are unchanged"
         fail(f"{summary}; the first: {failures[0]}", output=output)
-    return len(actors), events
+    return count, events
 
 
 async def _rebuild_projection(client: Client, ref: ActorRef, *, force: bool, timeout_s: float, output: str) -> int:

@@ -10,7 +10,7 @@ from crdtmesh.cli.actors import rebuild
 from crdtmesh.cli.node import status
 from crdtmesh.cli.support import client as support
 from crdtmesh.cli.support import progress
-from crdtmesh.sdk import SourceLag
+from crdtmesh.sdk import ActorRef, InvalidRequest, Refused, SourceLag
 
 
 @pytest.mark.parametrize(("options", "expected_s"), [((), 3_600), (("--timeout", "10"), 10)])
@@ -63,3 +63,28 @@ def test_status_says_at_least_only_of_a_lower_bound(capsys, is_lower_bound):
     status._show_work(SimpleNamespace(work=(), pauses=(), projection_lags=[lag]))
 
     assert is_lower_bound == ("at least 12" in capsys.readouterr().out)
+
+
+@pytest.mark.parametrize("has_older_member", [False, True])
+def test_rebuild_of_a_template_skips_an_instance_that_was_deleted_meanwhile(monkeypatch, has_older_member):
+    rebuilt = []
+
+    async def instances(system, parent):
+        return [ActorRef(system, name, parent) for name in ("ann", "deleted", "eve")]
+
+    async def invoke(_system, name, _action, existing=False, **_):
+        if existing and has_older_member:
+            raise InvalidRequest("needs version 0.3.0", outcome="not_applied")
+        if existing and name == "deleted":
+            raise Refused("unknown_instance")
+        rebuilt.append(name)
+        return 1
+
+    async def call(function, _address, _timeout_s, output, arguments):
+        await function(SimpleNamespace(invoke=invoke, instances=instances), output=output, **arguments)
+
+    monkeypatch.setattr(support, "_call", call)
+    result = CliRunner().invoke(rebuild.command, ["shop/cart", "--endpoint", "unused:1"])
+
+    assert (["ann", "deleted", "eve"] if has_older_member else ["ann", "eve"]) == rebuilt
+    assert f"rebuilt {len(rebuilt)} actors from {len(rebuilt)} events\n" == result.output
