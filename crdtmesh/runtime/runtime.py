@@ -844,7 +844,7 @@ class Runtime:
 
     def _loaded(self, ticket: Hashable, problem: tuple[ErrorCode, str] | None, ballot: Ballot | None = None) -> None:
         state_access = self._turns.state_access
-        if (refreshed := state_access.refreshes.pop(ticket, None)) is not None:
+        if (refreshed := state_access.refreshes.end(ticket)) is not None:
             self._lifecycle.end_load(refreshed, now_ns=self._kernel.now_ns)
         activation = state_access.loads.pop(ticket, None)
         if activation is not None and state_access.loaded(activation, ballot, now_ns=self._kernel.now_ns):

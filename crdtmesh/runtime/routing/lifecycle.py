@@ -246,7 +246,7 @@ class Lifecycle:
         state_access = self._turns.state_access
         turns, state_access.displaced = state_access.displaced, []
         self._place_again(turns, now_ns)
-        for activation in state_access.abandon_refreshes(now_ns):
+        for activation in state_access.refreshes.abandon(now_ns):
             self.end_load(activation, now_ns=now_ns)
         for activation in state_access.pauses.due(now_ns):
             if activation.phase is Phase.LOADING or (activation.phase is not Phase.COLD and activation.late_answers):
@@ -371,7 +371,7 @@ class Lifecycle:
     def slept(self) -> None:
         """Makes all opaque states load again, because their actors may have run elsewhere during the sleep."""
         self.ask_again()
-        self._turns.state_access.slept()
+        self._turns.state_access.refreshes.slept()
         self._reload_local_writers()
 
     def _reload_local_writers(self) -> None:

@@ -9,7 +9,7 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import CrdtError, InsufficientRights
 from crdtmesh.replication.agreement.ballots import NO_BALLOT, Ballot
 from crdtmesh.replication.errors import ReplicationError, SnapshotInUse
-from crdtmesh.replication.levels import MAJORITY, Level
+from crdtmesh.replication.levels import Level
 from crdtmesh.replication.offload import DeferredMessage
 from crdtmesh.replication.outputs import EntryKey, ReadAt
 from crdtmesh.replication.state.entry import EntryView
@@ -33,6 +33,7 @@ from crdtmesh.runtime.turns.host_copies import opaque_state
 from crdtmesh.runtime.turns.register_updates import RegisterUpdates, StateEncoder, has_swap
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.results import Results, cause_of, refusal
+from crdtmesh.runtime.turns.state_refreshes import StateRefreshes
 from crdtmesh.runtime.turns.superseded_states import save_superseded
 from crdtmesh.runtime.workflow import REPEAT_ROUTE
 
@@ -49,13 +50,6 @@ _NO_BALLOT: Final = "compare_and_set and swap need a majority, but this entry's 
 # calls can fail long before their own default timeout of one minute.
 LOAD_TIMEOUT_NS: Final = 5_000_000_000
 
-# How long the states without a ballot wait for the first links after a restart or a sleep. It is short because the node
-# may be offline, and then these actors must still run.
-_FIRST_LINKS_NS: Final = 2_000_000_000
-
-# How often that wait is compared with the deadlines of the waiting calls.
-_REFRESH_CHECK_NS: Final = 50_000_000
-
 
 class StateAccess:
     """The reads, updates and loads that this node performs without a host.
@@ -65,7 +59,7 @@ class StateAccess:
         displaced: multi-entry updates that wait until all their entries have a ballot. `Lifecycle` retries them.
         loads: the activations that are loading their state, by the id of the request. The runtime removes them on
             completion.
-        refreshes: the same for the activations that need no majority, and go on if their request fails.
+        refreshes: the loads of the activations that need no majority.
         pauses: the activations that are backing off before they request a ballot.
     """
 
@@ -78,11 +72,10 @@ class StateAccess:
         self._registers = RegisterUpdates(kernel, replies, results.deduplication, encode_state)
         self._timers = kernel.timers
         self._loads = 0
-        self._first_links_until_ns: int | None = None
         self.activations: dict[EntryKey, Activation] = {}
         self.displaced: list[Turn] = []
         self.loads: dict[Hashable, Activation] = {}
-        self.refreshes: dict[Hashable, Activation] = {}
+        self.refreshes = StateRefreshes(kernel, LOAD_TIMEOUT_NS)
         self.pauses = BallotBackoff(kernel.timers)
 
     def load(self, activation: Activation, *, now_ns: int) -> bool:
@@ -90,68 +83,17 @@ class StateAccess:
         if activation.key is None:
             return False
         if not activation.asks_majority:
-            return self._refresh(activation, activation.key, now_ns)
+            return self.refreshes.begin(activation, activation.key, now_ns)
         if activation.claim.preemptions:
             self.pauses.begin(activation, now_ns=now_ns)
         else:
             self._kernel.delegate(Need.BALLOT, activation, now_ns)
         return True
 
-    def _refresh(self, activation: Activation, key: EntryKey, now_ns: int) -> bool:
-        """Starts a quorum read of an opaque state without a ballot, if this node has returned and is still behind.
-
-        The actor moves back here at once, and its next turn would replace all that it has written elsewhere. Waiting
-        for the whole catch-up instead could take minutes.
-        """
-        activation.claim.needs_reload = False
-        timeout_ns = self._refresh_timeout_ns(now_ns) if activation.definition.overwrites_locally else 0
-        if not timeout_ns:
-            return False
-        self._loads += 1
-        ticket = ("load", self._loads)
-        self.refreshes[ticket] = activation
-        self._timers.arm_by(TimedTask.RESUME, now_ns + _REFRESH_CHECK_NS)
-        self._replica.read_at(key, level=MAJORITY, ticket=ticket, timeout_ns=timeout_ns, now_ns=now_ns)
-        return True
-
-    def _refresh_timeout_ns(self, now_ns: int) -> int:
-        """Returns how long `_refresh` may wait for a majority; 0 if the local state is to be used at once."""
-        lease = self._replica.lease
-        if lease.is_catching_up(now_ns):
-            return LOAD_TIMEOUT_NS
-        if not lease.awaits_first_majority:
-            return 0
-        # The wait begins with the first activation, because a node starts its hosts before it contacts its peers.
-        if self._first_links_until_ns is None:
-            self._first_links_until_ns = now_ns + _FIRST_LINKS_NS
-        return max(0, self._first_links_until_ns - now_ns)
-
-    def slept(self) -> None:
-        """Allows another wait for the first links, as after a restart."""
-        self._first_links_until_ns = None
-
-    def abandon_refreshes(self, now_ns: int) -> list[Activation]:
-        """Ends each refresh that has used half of a call's time, unless a majority answers. Returns their activations.
-
-        These actors work offline, so a call with a short timeout must not fail for lack of a majority.
-        """
-        lease = self._replica.lease
-        if now_ns < lease.until_ns or lease.is_catching_up(now_ns):
-            return []
-        tickets = [
-            ticket
-            for ticket, activation in self.refreshes.items()
-            if any(turn.deadline_ns - now_ns <= now_ns - turn.queued_ns for turn in activation.mailbox)
-        ]
-        return [self.refreshes.pop(ticket) for ticket in tickets]
-
     def next_ns(self) -> int | None:
-        """Returns when a backoff ends or `abandon_refreshes` is due; None if no activation waits for either."""
-        backoff_ns = self.pauses.next_ns()
-        if not self.refreshes:
-            return backoff_ns
-        check_ns = self._kernel.now_ns + _REFRESH_CHECK_NS
-        return check_ns if backoff_ns is None else min(backoff_ns, check_ns)
+        """Returns when a backoff ends or the refreshes are checked; None if no activation waits for either."""
+        times = [due_ns for due_ns in (self.pauses.next_ns(), self.refreshes.next_ns()) if due_ns is not None]
+        return min(times, default=None)
 
     def ask(self, activation: Activation, *, now_ns: int, timeout_ns: int = LOAD_TIMEOUT_NS) -> None:
         """Requests a promise and the current state from a majority (the prepare phase of Paxos)."""
