@@ -33,6 +33,7 @@ from crdtmesh.runtime.events import (
     PeerLost,
     RemoteCallsQueued,
     RemoteWriteNested,
+    ReplyRepeated,
     ResultNotStored,
     StateConflict,
     SubmissionSkipped,
@@ -160,6 +161,8 @@ def _log_advice(event: Advice) -> None:
         logs.event(_LOG, logging.WARNING, "actor.nested_event_write", actor=str(event.actor), detail=event.message)
     elif isinstance(event, EffectRequestedOffline):
         logs.event(_LOG, logging.WARNING, "actor.offline_effect", actor=str(event.actor), detail=event.message)
+    elif isinstance(event, ReplyRepeated):
+        logs.event(_LOG, logging.WARNING, "actor.reply_repeated", actor=str(event.actor))
     elif isinstance(event, ResultNotStored):
         logs.event(_LOG, logging.WARNING, "actor.result_not_stored", actor=str(event.actor))
     elif isinstance(event, SubmissionSkipped):

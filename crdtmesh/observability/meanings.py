@@ -306,7 +306,11 @@ actor.nested_event_write
 
 actor.result_not_stored
     A message was redelivered, and its subscriber had not stored the result. The publisher's reply action gets no value.
-  > Keep results below 8 KiB, or send them with `ctx.effect(..., keep=True)`.
+  > Send the result with `ctx.effect(..., keep=True)`, which is committed with the subscriber's turn.
+
+actor.reply_repeated
+    A retried dead letter succeeded. A stateful publisher skips the result if it still has the id of the failure.
+  > Check the publisher's state. Send such results with `ctx.effect(..., keep=True)`.
 
 actor.submission_skipped
     A retry of a stateless actor submitted a job again. The job runs under its first id, so a new id names no job.

@@ -125,6 +125,12 @@ class EffectRequestedOffline(NamedTuple):
     message: str
 
 
+class ReplyRepeated(NamedTuple):
+    """A retried dead letter has succeeded. Its publisher `actor` may skip the result as a duplicate of the failure."""
+
+    actor: ActorAddress
+
+
 class ResultNotStored(NamedTuple):
     """A message was redelivered to `actor`, which had not stored its result, so the reply action gets no value."""
 
@@ -169,6 +175,7 @@ Advice = (
     | EventWriteNested
     | EventIdsShared
     | EffectRequestedOffline
+    | ReplyRepeated
     | ResultNotStored
     | SubmissionSkipped
 )

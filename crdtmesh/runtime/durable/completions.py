@@ -25,7 +25,7 @@ from crdtmesh.runtime.durable.retry import reason_of
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
 from crdtmesh.runtime.durable.task import FORCED_NOTE, ScheduledCall
 from crdtmesh.runtime.errors import ErrorCode, Outcome
-from crdtmesh.runtime.events import OneWayCallFailed, ResultNotStored
+from crdtmesh.runtime.events import OneWayCallFailed, ReplyRepeated, ResultNotStored
 from crdtmesh.runtime.messages import NO_PAYLOAD, STATE_REPEATED, CallFailure
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.state.durable_calls import ANSWERS, stored_call
@@ -63,7 +63,7 @@ class Completions:
         self._removed: dict[EntryKey, Removed] = {}
         self._confirming: dict[Hashable, list[Removed]] = {}
         self._tickets = 0
-        self._next_warning_ns = 0
+        self._next_warning_ns: dict[type, int] = {}
 
     def complete(self, task: ScheduledCall, type_url: str, payload: bytes, removed: Removed | None) -> None:
         """Queues a successful task for removal by `flush`.
@@ -148,20 +148,23 @@ class Completions:
         if not task.about.notes.get(ANSWERS):
             return
         assert task.caller is not None
-        operation_id = f"{task.metadata[OPERATION_METADATA]}-answer"
-        is_retried = FORCED_NOTE in task.about.notes
-        if is_retried and not isinstance(answer, CallFailure):
-            operation_id += "-retried"  # otherwise the publisher skips the result as a duplicate of the failure
-        metadata = {OPERATION_METADATA: operation_id, **trace_context(task.metadata)}
+        metadata = {OPERATION_METADATA: f"{task.metadata[OPERATION_METADATA]}-answer", **trace_context(task.metadata)}
         action, _, message = str(task.about.notes[ANSWERS]).partition(ANSWERED_SEPARATOR)
         if message:
             metadata[MESSAGE_METADATA] = message
         if isinstance(answer, CallFailure):
             metadata[FAILURE_METADATA] = reason_of(answer)
-        elif answer == STATE_REPEATED and self._kernel.now_ns >= self._next_warning_ns:
-            self._next_warning_ns = self._kernel.now_ns + _WARNING_INTERVAL_NS
-            self._kernel.emit(ResultNotStored(task.actor))
+        elif answer == STATE_REPEATED:
+            self._warn(ResultNotStored(task.actor))
+        elif FORCED_NOTE in task.about.notes:  # a retried dead letter, whose failure had the same operation id
+            self._warn(ReplyRepeated(task.caller))
         type_url = NO_PAYLOAD if isinstance(answer, CallFailure) or answer == STATE_REPEATED else answer
         call = stored_call(task.caller, action, type_url, payload, metadata, task.actor)
         now_ms = self._kernel.agreed_ms
         self._calls.add(now_ms, call, wall_ms=self._kernel.wall_ms, now_ms=now_ms)
+
+    def _warn(self, warning: ReplyRepeated | ResultNotStored) -> None:
+        now_ns = self._kernel.now_ns
+        if now_ns >= self._next_warning_ns.get(type(warning), 0):
+            self._next_warning_ns[type(warning)] = now_ns + _WARNING_INTERVAL_NS
+            self._kernel.emit(warning)

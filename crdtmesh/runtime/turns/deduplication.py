@@ -284,7 +284,11 @@ class Deduplication:
         assert activation.key is not None
         admission = self.pins.admission(activation, guard, lineage.pins)
         if admission is Admission.SKIP:
-            return self._applied(turn, activation.key, turn.operation_id, lineage)
+            found = self._applied(turn, activation.key, turn.operation_id, lineage)
+            # A pin outlives the stored result. The marker makes `Completions` warn that the reply has no value.
+            if turn.work.wants_result and found == Finding(Verdict.APPLIED):
+                return found._replace(type_url=STATE_REPEATED)
+            return found
         if admission is Admission.RESUME:
             return _REPEAT_ROUTE
         if admission is Admission.FULL:

@@ -79,7 +79,7 @@ def may_store(replica: Replica, turn: Turn, type_url: str, payload: bytes) -> bo
     if size_bytes <= ANSWER_BYTES_MAX:
         return True
     key = None if turn.activation is None else turn.activation.key
-    is_needed = turn.nested is not None or turn.work.wants_result
+    is_needed = turn.nested is not None or (turn.origin is Origin.ROUTE and turn.work.wants_result)
     if key is None or not is_needed or len(payload) > RESULT_BYTES_MAX:
         return False
     return has_room(replica.read(ids_key(key)), size_bytes)
@@ -90,8 +90,7 @@ def owner_of_id(turn: Turn) -> bytes:
     extra, activation = turn.extra, turn.activation
     is_task = turn.is_site_work or (extra is not None and extra.guard is not None)
     is_pinned = is_task and activation is not None and activation.claim.has_ballot
-    needs_answer = turn.work.wants_result or turn.answer.type_url == PENDING_ROUTE
-    return b"" if is_pinned and not needs_answer else turn.work.owner
+    return b"" if is_pinned and turn.answer.type_url != PENDING_ROUTE else turn.work.owner
 
 
 def stored_answer(replica: Replica, turn: Turn, key: EntryKey, known_id: str, now_ms: int) -> Answer:
