@@ -17,7 +17,6 @@ import dataclasses
 import functools
 import inspect
 import types
-import typing
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
@@ -27,6 +26,7 @@ from crdtmesh.sdk.actors.checks import Mismatch, is_record
 from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.evolution import EventReader, UpcastFailed
 from crdtmesh.sdk.actors.method_hints import hints_of
+from crdtmesh.sdk.actors.type_hints import members_of
 from crdtmesh.sdk.errors import DefinitionError, Refused
 from crdtmesh.wire import payloads
 from crdtmesh.wire.model_notes import apply_notes
@@ -92,9 +92,8 @@ class _StoredEvent(_EventSignature):
 def _classes_of(method: Callable[..., Any], parameter: str) -> _EventClasses | None:
     """Returns the event classes in a parameter's annotation, or None if the handler takes events as they are stored."""
     annotation = hints_of(method).get(parameter, Any)
-    is_union = typing.get_origin(annotation) in (typing.Union, types.UnionType)
-    kinds = typing.get_args(annotation) if is_union else (annotation,)
-    return _EventClasses(kinds) if all(map(is_record, kinds)) else None
+    kinds = [kind for kind in members_of([annotation]) if kind is not types.NoneType]
+    return _EventClasses(kinds) if kinds and all(map(is_record, kinds)) else None
 
 
 def taking_events(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import inspect
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, NewType
 
 import pytest
 
@@ -34,6 +34,9 @@ class Paid:
     cents: int
 
 
+Restocked = NewType("Restocked", Put)
+
+
 class Sales:
     def __init__(self) -> None:
         self.seen: list[Any] = []
@@ -48,6 +51,14 @@ class Sales:
 
     @follows("till")
     def noted(self, ctx: Context, event: Any) -> None:
+        self.seen.append(event)
+
+    @follows("cart")
+    def optional(self, ctx: Context, event: Put | None) -> None:
+        self.seen.append(event)
+
+    @follows("cart")
+    def wrapped(self, ctx: Context, event: Restocked | Taken) -> None:
         self.seen.append(event)
 
 
@@ -68,6 +79,7 @@ def test_a_projection_declares_its_sources_and_has_a_state_for_its_offsets() -> 
     (found,) = definitions_from(registration(system))
     check_definitions([found])
     expected = {Follow("changed", "cart", from_start=True), Follow("paid", "cart"), Follow("paid", "till")}
+    expected |= {Follow("optional", "cart"), Follow("wrapped", "cart")}
     assert {*expected, Follow("noted", "till")} == set(found.follows)
     assert StateKind.OPAQUE is found.state
 
@@ -80,6 +92,11 @@ def test_a_projection_declares_its_sources_and_has_a_state_for_its_offsets() -> 
         ("changed", "Paid", {"cents": 3}, []),
         ("paid", "Paid", {"cents": 3}, [Paid(3)]),
         ("paid", "", {"cents": 3}, [Paid(3)]),
+        ("optional", "Put", {"item": "milk"}, [Put("milk")]),
+        ("optional", "Taken", {"item": "milk"}, []),
+        ("optional", "Paid", {"cents": 3}, []),
+        ("optional", "", None, [None]),
+        ("wrapped", "Taken", {"item": "milk"}, [Taken("milk")]),
         ("noted", "Paid", {"cents": 3}, [{"cents": 3}]),
     ],
 )
@@ -144,6 +161,10 @@ class WithoutValues:
         return f"got {event}"
 
     @follows("cart")
+    def optional_class(self, ctx: Context, event: Paid | None) -> str:
+        return f"got {event}"
+
+    @follows("cart")
     def with_a_default(self, ctx: Context, event: int = 7) -> str:
         return f"got {event}"
 
@@ -176,6 +197,7 @@ async def result_without_a_value(handler: str, *, is_event: bool = True) -> Any:
         ("of_a_class", None),
         ("of_a_number", None),
         ("optional", "got None"),
+        ("optional_class", "got None"),
         ("with_a_default", "got 7"),
         ("anything", "got None"),
     ],
