@@ -186,6 +186,8 @@ class Projections:
 
     def _forget(self, actor: ActorAddress) -> None:
         """Drops what this node remembers about a projection whose state was deleted."""
+        if (activation := self._activations.get(state_of(actor))) is not None:
+            activation.has_lost_state = True  # another node's deletion does not pass its mailbox
         self._passed = {task: passed for task, passed in self._passed.items() if task.following.actor != actor}
         self._problems = {task: each for task, each in self._problems.items() if task.following.actor != actor}
 

@@ -403,6 +403,8 @@ class Turns:
             return False
         assert turn.update is not None
         activation.has_changed_state |= not turn.update.is_read_only
+        if activation.definition.follows and not turn.update.is_read_only:
+            activation.has_lost_state = True  # the update may be a rebuild's deletion, which `Restarts.begin` checks
         self.state_access.apply(turn, turn.update, activation, now_ns=now_ns, wall_ms=self._kernel.wall_ms)
         self.queue_fold(activation, now_ns)
         return True

@@ -47,13 +47,15 @@ class Restarts:
         """Makes the next call a first call. No turn may be in flight.
 
         Returns False if the instance has outlived its state, as after an explicit ttl, and so continues without one.
+        A projection starts again, because the result of a rebuild must not depend on whether it was active.
         """
         definition = activation.definition
         activation.has_lost_state = False
-        if not definition.ttl_ms and self._instances.exists(activation):
+        if definition.ttl_ms or not self._instances.exists(activation):
+            self._instances.provisional[definition.address.system, definition.address.name] = activation
+            activation.is_provisional = True
+        elif not definition.follows or self._instances.has_stored_state(activation):
             return False
-        self._instances.provisional[definition.address.system, definition.address.name] = activation
-        activation.is_provisional = True
         activation.needs_init = definition.init_action is not None
         activation.deferred_init = None
         activation.has_changed_state = False

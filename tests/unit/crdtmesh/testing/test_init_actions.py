@@ -1,0 +1,46 @@
+"""The init action in combination with other features."""
+
+import pytest
+
+from crdtmesh.sdk import Context, System, action, follows
+from crdtmesh.testing import simulated
+from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
+
+pytestmark = pytest.mark.slow
+
+system = System("shop")
+
+
+@system.actor("till", state=dict, history="30d")
+class Till:
+    @action
+    def pay(self, ctx: Context, cents: int) -> None:
+        ctx.state["last"] = cents
+
+
+@system.actor("cash", state=dict)
+class Cash:
+    @action
+    def init(self, ctx: Context) -> None:
+        ctx.state.setdefault("cents", 100)
+
+    @follows("till", from_start=True)
+    def paid(self, ctx: Context, cents: int) -> None:
+        ctx.state["cents"] = ctx.state.get("cents", 0) + cents
+
+    @action
+    def total(self, ctx: Context) -> int:
+        return ctx.state["cents"]
+
+
+@pytest.mark.parametrize("idle", ["2s", "30s"])
+@simulated(system, seeds=1)
+async def test_rebuilt_projection_starts_with_init_even_if_it_is_active(cluster, idle):
+    await cluster.client().invoke("shop", "till", "pay", 5)
+    request = actors_pb2.RebuildRequest(actor={"system": "shop", "name": "cash"})
+    for node in ("n1", "n2", "n3"):
+        await cluster.advance(idle)
+        await cluster.client(node).unary("Actors.RebuildProjection", request, None)
+        await cluster.advance("3s")
+
+        assert 105 == await cluster.client().invoke("shop", "cash", "total")
