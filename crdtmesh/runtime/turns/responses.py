@@ -11,11 +11,12 @@ from crdtmesh.common.nested_calls import DIVERGED
 from crdtmesh.crdts.errors import InvalidOperation
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.errors import ErrorCode
-from crdtmesh.runtime.events import OffersChanged
+from crdtmesh.runtime.events import OffersChanged, OneWayCallFailed
 from crdtmesh.runtime.messages import (
     CallFailure,
     Operations,
     TurnEffects,
+    not_applied,
 )
 from crdtmesh.runtime.origins import ATTEMPTS, Origin
 from crdtmesh.runtime.refusals import within_limits
@@ -88,11 +89,12 @@ class Responses:
                 self._await_majority(activation, (number, type_url, payload, operations), now_ns)
                 continue
             self._leave(activation, turn, has_run=True)
+            workflow = operations.workflow if isinstance(operations, TurnEffects) else None
             if turn.is_void or (activation.is_provisional and self._first_calls.defer(activation, turn, operations)):
+                self._report_dropped_effects(turn, workflow)
                 self._end(turn)
                 self._advance(activation, now_ns)
                 continue
-            workflow = operations.workflow if isinstance(operations, TurnEffects) else None
             if is_discarded and not is_preempted:
                 self._end_without_instance(activation, turn, workflow, type_url, payload)
                 continue
@@ -118,6 +120,13 @@ class Responses:
                 )
             self._advance(activation, now_ns)
 
+    def _report_dropped_effects(self, turn: Turn, workflow: Workflow | None) -> None:
+        """Reports that the calls and messages which `init` or `resolve` has requested will not run."""
+        if turn.kind is TurnKind.OWN and workflow is not None and (workflow.effects or workflow.broadcast is not None):
+            message = f"the effects of {turn.action} were dropped; request them in another action or a timer"
+            failure = not_applied(ErrorCode.INVALID_OPERATION, message)
+            self._kernel.emit(OneWayCallFailed(turn.actor, turn.action, failure, {}))
+
     def _await_majority(self, activation: Activation, answer: tuple[int, str, bytes, Operations], now_ns: int) -> None:
         if not activation.late_answers:
             self._state_access.load(activation, now_ns=now_ns)
@@ -134,6 +143,7 @@ class Responses:
             self._results.refuse(activation, turn, ErrorCode.UNDONE, "the host ran an event after a failed one")
             return False
         if workflow is None or turn.kind is TurnKind.OWN:
+            self._report_dropped_effects(turn, workflow)
             return True
         if activation.is_provisional and workflow.broadcast is not None:
             self._first_calls.subscribe_during(activation, turn)  # it may subscribe to its own message

@@ -1,7 +1,10 @@
 """The init action in combination with other features."""
 
+from unittest.mock import patch
+
 import pytest
 
+from crdtmesh.observability import logs
 from crdtmesh.sdk import Context, System, action, follows
 from crdtmesh.testing import simulated
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
@@ -44,3 +47,24 @@ async def test_rebuilt_projection_starts_with_init_even_if_it_is_active(cluster,
         await cluster.advance("3s")
 
         assert 105 == await cluster.client().invoke("shop", "cash", "total")
+
+
+@system.actor("lease", unnamed=True, state=dict)
+class Lease:
+    @action
+    def init(self, ctx: Context) -> None:
+        ctx.effect("till", "pay", 5, keep=True)
+
+    @action
+    def sign(self, ctx: Context) -> None:
+        ctx.state["is_signed"] = True
+
+
+@pytest.mark.parametrize(("name", "parent"), [("lease", ""), ("ann", "lease")])
+@simulated(system, count=1, seeds=1)
+async def test_dropped_effects_of_init_are_logged(cluster, name, parent):
+    with patch.object(logs, "event") as log:
+        await cluster.client().invoke("shop", name, "sign", parent=parent)
+        await cluster.advance("1s")
+
+    assert "the effects of init were dropped" in str(log.call_args_list)
