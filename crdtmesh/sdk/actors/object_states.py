@@ -45,8 +45,29 @@ class _Objects(Snapshot[Any]):
 
     of: ClassVar[OpaqueType]
 
+    def __init__(self, *initial: Any, **named: Any) -> None:
+        super().__init__(*initial, **named)
+        self._loaded: dict[int, LoadedState] = {}  # the objects that this turn has read, by identity
+
+    def commit(self) -> None:
+        super().commit()
+        self._end_turn()
+
+    def roll_back(self) -> None:
+        super().roll_back()
+        self._end_turn()
+
+    def _end_turn(self) -> None:
+        self._loaded.clear()
+
     def _load(self, stored: Any) -> LoadedState:
-        return read_object(self.of, stored)
+        loaded = read_object(self.of, stored)
+        self._loaded[id(loaded.value)] = loaded
+        return loaded
+
+    def _origin(self, value: Any, replaced: LoadedState | None) -> LoadedState | None:
+        """Returns the source of a value's unknown fields: its own read, or else that of the value that it replaces."""
+        return self._loaded.get(id(value), replaced)
 
     def _as_map(self, value: Any, unknown: UnknownFields | None = None) -> Any:
         try:
@@ -77,12 +98,8 @@ class _TrackedObjects(_Objects):
                 self._write(key, loaded.value)
         return self._operations
 
-    def commit(self) -> None:
-        super().commit()
-        self._tracked.clear()
-
-    def roll_back(self) -> None:
-        super().roll_back()
+    def _end_turn(self) -> None:
+        super()._end_turn()
         self._tracked.clear()
 
     def _read(self, key: str, stored: Any) -> Any:
@@ -91,8 +108,8 @@ class _TrackedObjects(_Objects):
         return self._tracked[key].value
 
     def _write(self, key: str, value: Any) -> None:
-        """Stores an object. If the turn has read the key, the fields that another release has added are preserved."""
-        before = self._tracked.get(key) if self._holds(key) else None
+        """Stores an object. If the turn has read it or the key, the fields of other releases are preserved."""
+        before = self._origin(value, self._tracked.get(key) if self._holds(key) else None)
         unknown = UnknownFields() if before is None else before.unknown
         self._store(key, self._as_map(value, unknown))
         if isinstance(value, dict):
@@ -158,18 +175,32 @@ class _FWWRegister(_Objects, FWWRegister[Any]):
 
 
 class _MVRegister(_Objects, MVRegister[Any]):
+    _current: LoadedState | None = None  # the register's only value, if this turn has read it
+
+    def _end_turn(self) -> None:
+        super()._end_turn()
+        self._current = None
+
     @property
     def value(self) -> tuple[Any, ...]:
         found = list(map(self._load, self._value.values()))
+        self._current = found[0] if len(found) == 1 else None
         if len(found) == 1 and found[0].is_generated:  # a write would replace concurrent values
             super().set(self._as_map(found[0].value, found[0].unknown))
         return tuple(loaded.value for loaded in found)
 
     def set(self, value: Any) -> None:
-        super().set(self._as_map(value))
+        super().set(self._replacement(value))
 
     def resolve(self, choose: Callable[[tuple[Any, ...]], Any]) -> None:
-        super().resolve(lambda values: self._as_map(choose(values)))
+        super().resolve(lambda values: self._replacement(choose(values)))
+
+    def _replacement(self, value: Any) -> Any:
+        """Returns the map to store for a value that replaces the current values."""
+        before = self._origin(value, self._current if self._value else None)
+        fields = self._as_map(value, None if before is None else before.unknown)
+        self._current = before
+        return fields
 
     def __contains__(self, element: object) -> bool:
         return element in self.value

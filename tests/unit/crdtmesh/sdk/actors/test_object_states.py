@@ -140,3 +140,41 @@ async def test_event_class_with_an_upcaster_can_be_the_value_of_a_map():
 
     async with running(LWWMap[Put], lambda state: state.setdefault("last", Put("tea")).item) as kit:
         assert ["tea", "tea"] == [await kit.invoke("shop", "items", "run") for _ in range(2)]
+
+
+GREEN = {"colour": "green", "tags": ("tea",)}
+WHITE = {"colour": "white", "tags": ("milk",)}
+
+
+@pytest.mark.parametrize(
+    ("handler", "expected"),
+    [
+        (lambda state: state.put("c", state.pop("a")), {"b": WHITE, "c": GREEN}),
+        (lambda state: state.put("a", state.pop("a")), {"a": GREEN, "b": WHITE}),
+        (lambda state: state.update(a=state["b"], b=state["a"]), {"a": WHITE, "b": GREEN}),
+    ],
+    ids=["renamed", "put back", "swapped"],
+)
+async def test_unknown_fields_move_with_their_object(handler, expected):
+    async with running(LWWMap[Offer], handler) as kit:
+        plain = kit.map("shop", "items")
+        await plain.put("a", GREEN)
+        await plain.put("b", WHITE)
+        await kit.invoke("shop", "items", "run")
+        assert expected == await plain.get()
+
+
+@pytest.mark.parametrize(
+    ("stored", "handler", "expected"),
+    [
+        ((GREEN,), lambda state: state.set(state.value[0].model_copy()), GREEN),
+        ((GREEN, WHITE), lambda state: state.resolve(lambda offers: offers[1]), WHITE),
+        ((GREEN,), lambda state: state.set(Offer()), {"tags": ()}),
+    ],
+    ids=["copied", "resolved", "not read"],
+)
+def test_multi_value_register_preserves_the_unknown_fields_that_the_turn_has_read(stored, handler, expected):
+    state = MVRegister[Offer]()
+    state.load_value(stored)
+    handler(state)
+    assert [(expected,)] == [each.arguments for each in state.pending]
