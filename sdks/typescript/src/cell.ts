@@ -56,6 +56,8 @@ export class Cell {
   #succeededTurn = 0n
   /** A turn has deleted the instance, so no turn may start until the node sends a state. */
   #isDeleted = false
+  /** A streaming handler may hold objects of the state from one step to the next, so they must not be replaced. */
+  #hasStreamed = false
 
   constructor(
     readonly actor: ActorName,
@@ -157,6 +159,7 @@ export class Cell {
       if (this.#state instanceof Opaque) this.#begin(this.#state)
       else if (this.#state instanceof Replicated && this.#state.done.length) this.#undoStray(this.#state)
       const { step, context } = task
+      if (step) this.#hasStreamed = true
       context.hosted = this.hosted
       const argument = step?.hasRequest === false ? undefined : argumentOf(task, this.hosted, handler)
       const handle = (given: unknown) => handler(this.#state as never, given, context)
@@ -180,6 +183,7 @@ export class Cell {
   #begin(state: Opaque<unknown>): void {
     try {
       state.begin(codeNamesOf(this.hosted))
+      if (!this.#hasStreamed) state.unshare()
     } catch (cause) {
       throw new Unreadable(`${describe(cause)} (actor ${this.actor.system}/${this.actor.name})`, { cause })
     }

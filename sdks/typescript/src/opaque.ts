@@ -95,6 +95,12 @@ export abstract class Opaque<T> {
     this.#unknown?.beginTurn()
   }
 
+  /** For the host: replaces `value` with a copy that shares no object, as after a restart. */
+  unshare(): void {
+    // Unknown fields are tied to the objects of `value`, which is then decoded again after each change.
+    if (!this.#unknown) this.value = unshared(this.value)
+  }
+
   #isNamed(key: string): boolean {
     return this.#codeNames.words.has(key) || this.schemaNames.has(key)
   }
@@ -218,6 +224,20 @@ export abstract class Opaque<T> {
   toJSON(): T {
     return this.value
   }
+}
+
+/**
+ * Copies the arrays and plain objects of a state. An earlier turn or the initial state may have put one object into two
+ * fields, or a constant into the states of two actors, and an edit would change both. Other values stay as they are,
+ * so that `checkFaithful` sees them.
+ */
+function unshared<T>(value: T): T {
+  if (typeof value !== 'object' || value === null) return value
+  if (Array.isArray(value)) return value.map(unshared) as T
+  if (Object.getPrototypeOf(value) !== Object.prototype) return value
+  const copy = { ...value }
+  for (const key in copy) copy[key] = unshared(copy[key])
+  return copy
 }
 
 const READ_ACTIONS = ['get', 'Get', 'get_state', 'getState', 'GetState']

@@ -1,9 +1,10 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { opaque } from 'crdtmesh'
+import { actor, opaque } from 'crdtmesh'
 import { codeNamesOf } from '../dist/code-names.js'
 import { decodePayload, encodePayload } from '../dist/payloads.js'
 import { refuseUnknown, Shape } from '../dist/shapes.js'
+import { TestActor } from '../dist/testing.js'
 
 /** Runs a turn on a new host, whose handler returns the new value. Returns what is stored afterwards. */
 function turn(State, stored, change, handlers = {}) {
@@ -294,3 +295,20 @@ test('a generated default is stored by a turn that only reads, and then stays', 
     assert.equal(turn(WithId, stored, same), stored)
   }
 })
+
+for (const source of ['the initial state', 'an earlier turn']) {
+  test(`an edit changes only one place of an object that ${source} has shared`, async () => {
+    const address = { lines: [] }
+    const shared = { billing: address, shipping: address }
+    const State = opaque(() => (source === 'the initial state' ? shared : {}))
+    const handlers = {
+      share: (state) => Object.assign(state.value, shared),
+      edit: (state) => state.value.shipping.lines.push('Ulm'),
+    }
+    const order = new TestActor('shop', actor('order', State, handlers))
+    if (source === 'an earlier turn') await order.call('share')
+    await order.call('edit')
+    assert.deepEqual(order.state.value, { billing: { lines: [] }, shipping: { lines: ['Ulm'] } })
+    assert.deepEqual(address, { lines: [] })
+  })
+}
