@@ -5,6 +5,7 @@
 
 The handler gets events of these classes and of their subclasses. Other events advance the offset without calling it.
 An annotation that is not an event class, such as `Any` or `dict`, takes all events as they are stored.
+One that includes None or a NewType also takes events of other classes, by their fields and with a warning.
 
 An event may have no value: a direct update of the source, or a call whose argument is missing or too large. The handler
 then gets its parameter's default, or None if its annotation permits that. Otherwise it is not called.
@@ -16,11 +17,14 @@ import contextlib
 import dataclasses
 import functools
 import inspect
+import operator
 import types
+import typing
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from crdtmesh.common.call_metadata import CHECK_EVENTS_ACTION, EVENT_METADATA, VALUE_NEEDED
+from crdtmesh.sdk.actors.advice import warn_once
 from crdtmesh.sdk.actors.binding import MISSING, Signature, binding_error, may_ignore_unknown, warn_of_ignored
 from crdtmesh.sdk.actors.checks import Mismatch, is_record
 from crdtmesh.sdk.actors.context import Context
@@ -89,6 +93,26 @@ class _StoredEvent(_EventSignature):
         return stored, payloads.notes_in(type_url, payload), other_fields if is_queued else ()
 
 
+class _UnreadEvent(_EventSignature):
+    """Passes a function that reads the event with a given signature, which depends on the name in the context."""
+
+    def read(
+        self, type_url: str, payload: bytes, *, is_queued: bool = False, other_fields: Sequence[str] | None = None
+    ) -> tuple[Any, ...]:
+        if payloads.is_nothing(type_url):
+            return (MISSING,)
+        return (operator.methodcaller("read", type_url, payload, is_queued=is_queued, other_fields=other_fields),)
+
+    def bind(self, value: Any = MISSING) -> tuple[Any, ...]:
+        return (MISSING,) if value is MISSING else (operator.methodcaller("bind", value),)
+
+
+def _ignores_other_classes(annotation: Any) -> bool:
+    """Whether an annotation has only event classes. With None or a NewType, programs rely on getting other classes."""
+    is_union = typing.get_origin(annotation) in (typing.Union, types.UnionType)
+    return all(map(is_record, typing.get_args(annotation) if is_union else (annotation,)))
+
+
 def _classes_of(method: Callable[..., Any], parameter: str) -> _EventClasses | None:
     """Returns the event classes in a parameter's annotation, or None if the handler takes events as they are stored."""
     annotation = hints_of(method).get(parameter, Any)
@@ -145,7 +169,22 @@ def taking_events(
         return method(user, ctx, event)
 
     whole = dataclasses.replace(parameter, check=lambda value: value, default=None, takes_objects=True, annotation=Any)
-    return _StoredEvent(signature.action, (whole,)), _accepting_no_value(call, method, signature), classes.names
+    as_stored = _StoredEvent(signature.action, (whole,))
+    if _ignores_other_classes(hints_of(method)[parameter.name]):
+        return as_stored, _accepting_no_value(call, method, signature), classes.names
+
+    def call_for_any_class(user: Any, ctx: Context[Any], read_with: Callable[[Signature], tuple[Any, ...]]) -> Any:
+        name = ctx.metadata.get(_NAME)
+        if name is not None:
+            if classes.reader(name) is not None:
+                return call(user, ctx, *read_with(as_stored))
+            warn_once(
+                f"{signature.action}: {name} events are read as {' or '.join(classes.names)}, because the annotation "
+                "includes None or a NewType; to ignore them, annotate only event classes and rebuild the projection"
+            )
+        return method(user, ctx, *read_with(signature))
+
+    return _UnreadEvent(signature.action, (whole,)), _accepting_no_value(call_for_any_class, method, signature), ()
 
 
 def _accepting_no_value(

@@ -93,8 +93,7 @@ def test_a_projection_declares_its_sources_and_has_a_state_for_its_offsets() -> 
         ("paid", "Paid", {"cents": 3}, [Paid(3)]),
         ("paid", "", {"cents": 3}, [Paid(3)]),
         ("optional", "Put", {"item": "milk"}, [Put("milk")]),
-        ("optional", "Taken", {"item": "milk"}, []),
-        ("optional", "Paid", {"cents": 3}, []),
+        ("wrapped", "Added", {"item": "milk"}, [Put("milk")]),
         ("optional", "", None, [None]),
         ("wrapped", "Taken", {"item": "milk"}, [Taken("milk")]),
         ("noted", "Paid", {"cents": 3}, [{"cents": 3}]),
@@ -216,3 +215,8 @@ async def test_untyped_handler_that_cannot_use_none_refuses_the_event(handler: s
 async def test_direct_call_of_a_handler_still_needs_its_argument() -> None:
     with pytest.raises(BindingError, match="missing argument"):
         await result_without_a_value("of_a_number", is_event=False)
+
+
+def test_optional_annotation_reads_another_class_by_its_fields_and_warns(caplog: pytest.LogCaptureFixture) -> None:
+    assert [Put("milk")] == seen("optional", "ItemAdded", {"item": "milk"})
+    assert "ItemAdded events are read as Put" in caplog.text
