@@ -23,6 +23,7 @@ from crdtmesh.runtime.events import (
     CallsQueued,
     DefinitionsConflict,
     EffectRequestedOffline,
+    EffectsDropped,
     Event,
     EventIdsShared,
     EventWriteNested,
@@ -161,6 +162,8 @@ def _log_advice(event: Advice) -> None:
         logs.event(_LOG, logging.WARNING, "actor.nested_event_write", actor=str(event.actor), detail=event.message)
     elif isinstance(event, EffectRequestedOffline):
         logs.event(_LOG, logging.WARNING, "actor.offline_effect", actor=str(event.actor), detail=event.message)
+    elif isinstance(event, EffectsDropped):
+        logs.event(_LOG, logging.WARNING, "actor.effects_dropped", actor=str(event.actor), action=event.action)
     elif isinstance(event, ReplyRepeated):
         logs.event(_LOG, logging.WARNING, "actor.reply_repeated", actor=str(event.actor))
     elif isinstance(event, ResultNotStored):

@@ -329,6 +329,10 @@ actor.expiry_stopped
     instances](reference/instance-expiry.md#releases).
   > If that was a mistake, give all hosts the ttl. Each instance then expires again from its next change.
 
+actor.effects_dropped
+    `init` or `resolve` has requested calls or messages, which do not run. Logged once for each declared action.
+  > Request them in another action or a timer.
+
 actor.given_up
     A handler hung: it did not end long after its deadline. Its turn was abandoned and the actor starts again. This is
     not about dead letters.

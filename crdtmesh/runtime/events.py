@@ -144,6 +144,13 @@ class SubmissionSkipped(NamedTuple):
     message: str
 
 
+class EffectsDropped(NamedTuple):
+    """The `init` or `resolve` action of `actor` has requested calls or messages, which do not run."""
+
+    actor: ActorAddress
+    action: str
+
+
 class OneWayCallFailed(NamedTuple):
     """A call that has no waiting caller has failed: a side effect, a topic's message, a timer or a delayed call."""
 
@@ -175,6 +182,7 @@ Advice = (
     | EventWriteNested
     | EventIdsShared
     | EffectRequestedOffline
+    | EffectsDropped
     | ReplyRepeated
     | ResultNotStored
     | SubmissionSkipped

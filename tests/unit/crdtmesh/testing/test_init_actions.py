@@ -6,7 +6,7 @@ import pytest
 
 from crdtmesh.observability import logs
 from crdtmesh.sdk import Context, System, action, follows
-from crdtmesh.testing import simulated
+from crdtmesh.testing import ActorTestKit, simulated
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 
 pytestmark = pytest.mark.slow
@@ -67,4 +67,12 @@ async def test_dropped_effects_of_init_are_logged(cluster, name, parent):
         await cluster.client().invoke("shop", name, "sign", parent=parent)
         await cluster.advance("1s")
 
-    assert "the effects of init were dropped" in str(log.call_args_list)
+    events = [call.args[2] for call in log.call_args_list]
+    assert 1 == events.count("actor.effects_dropped")
+    assert "call.failed" not in events
+
+
+async def test_plain_kit_warns_that_a_node_drops_the_effects_of_init(caplog):
+    await ActorTestKit(system).actor(Lease, "ann").sign()
+
+    assert "a node drops the effects of init of lease" in caplog.text
