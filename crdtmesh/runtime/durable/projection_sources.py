@@ -36,9 +36,10 @@ from crdtmesh.runtime.durable.projection_tracks import (
 from crdtmesh.runtime.durable.projection_twins import missing_markers, unused_twins
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
 from crdtmesh.runtime.registry.kernel import Kernel
+from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.history.blocks import EVENTS_MARK
 from crdtmesh.runtime.state.history.offsets import generation_of
-from crdtmesh.runtime.state.linearizable_registers import live_lineage
+from crdtmesh.runtime.state.linearizable_registers import is_nothing, live_lineage
 
 ASK_TIMEOUT_NS: Final = 5_000_000_000
 
@@ -89,6 +90,7 @@ class OwnedProjection:
         ambiguous: the handlers that wait because they match several stored tracks, each with a message for operators.
         adopted: the offsets that renamed handlers inherit from an older release (`StoredOffsets.adopted`).
         offsets_life: the generation of its offsets, which changes if its state is deleted; 0 if it has none.
+        has_state: its state is stored. `init` may store one before there are offsets.
         checked_version: the version of the state entry when `offsets_life` was last read.
     """
 
@@ -101,6 +103,7 @@ class OwnedProjection:
         self.ambiguous: dict[ProjectionSource, str] = {}
         self.adopted: dict[tuple[bytes, int], int] = {}
         self.offsets_life = 0
+        self.has_state = False
         self.checked_version = -1
 
 
@@ -212,7 +215,7 @@ class ProjectionSources:
         return is_reset
 
     def _check_reset(self, actor: ActorAddress) -> bool:
-        """Starts a projection again if its offsets were deleted, and returns True in that case."""
+        """Starts a projection again if its state or offsets were deleted, and returns True in that case."""
         owned = self.owned.get(actor)
         if owned is None:
             return False
@@ -222,12 +225,18 @@ class ProjectionSources:
             return False
         owned.checked_version = version
         before, owned.offsets_life = owned.offsets_life, self._offsets_life(actor)
-        if before in (0, owned.offsets_life):
+        had_state, owned.has_state = owned.has_state, self._has_state(actor)
+        is_deleted = had_state and not owned.has_state
+        if before in (0, owned.offsets_life) and not is_deleted:
             return False
         self._release(actor)
         self.on_reset(actor)
         self.owners_changed()
         return True
+
+    def _has_state(self, actor: ActorAddress) -> bool:
+        entry = self._replica.written(state_of(actor))
+        return entry is not None and not is_nothing(opaque.current(entry.store))
 
     def _offsets_life(self, actor: ActorAddress) -> int:
         return generation_of(live_lineage(self._replica.written(state_of(actor))).places)
@@ -386,6 +395,7 @@ class ProjectionSources:
         owned.followings = [ProjectionSource(actor, track.follow) for track in running]
         owned.tracks, owned.ambiguous = tracks, ambiguous
         owned.offsets_life = self._offsets_life(actor)
+        owned.has_state = self._has_state(actor)
         if any(track.adopted_ms for track in running):
             owned.adopted = StoredOffsets(self._replica, actor).adopted(tracks)
         self._index()

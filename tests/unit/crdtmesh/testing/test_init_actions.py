@@ -36,17 +36,18 @@ class Cash:
         return ctx.state["cents"]
 
 
-@pytest.mark.parametrize("idle", ["2s", "30s"])
+@pytest.mark.parametrize(("idle", "cents"), [("2s", 5), ("30s", 5), ("2s", 0)])
 @simulated(system, seeds=1)
-async def test_rebuilt_projection_starts_with_init_even_if_it_is_active(cluster, idle):
-    await cluster.client().invoke("shop", "till", "pay", 5)
+async def test_rebuilt_projection_starts_with_init_even_if_it_is_active(cluster, idle, cents):
+    if cents:  # otherwise the projection has no offsets
+        await cluster.client().invoke("shop", "till", "pay", cents)
     request = actors_pb2.RebuildRequest(actor={"system": "shop", "name": "cash"})
     for node in ("n1", "n2", "n3"):
         await cluster.advance(idle)
         await cluster.client(node).unary("Actors.RebuildProjection", request, None)
         await cluster.advance("3s")
 
-        assert 105 == await cluster.client().invoke("shop", "cash", "total")
+        assert 100 + cents == await cluster.client().invoke("shop", "cash", "total")
 
 
 @system.actor("lease", unnamed=True, state=dict)
