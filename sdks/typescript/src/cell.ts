@@ -49,6 +49,8 @@ export interface Task extends Input {
 export class Cell {
   /** Whether `Turns` lists it among the active actors. */
   isActive = false
+  /** The started streams, by id. Their handlers may hold objects of the state, which must then not be replaced. */
+  readonly openStreams = new Set<string>()
   readonly #state: AnyState | undefined
   #queue: (Task | StateUpdate)[] = []
   #isBusy = false
@@ -56,8 +58,8 @@ export class Cell {
   #succeededTurn = 0n
   /** A turn has deleted the instance, so no turn may start until the node sends a state. */
   #isDeleted = false
-  /** A streaming handler may hold objects of the state from one step to the next, so they must not be replaced. */
-  #hasStreamed = false
+  /** A turn has succeeded since the objects of the state were last unshared. */
+  #mayShare = false
 
   constructor(
     readonly actor: ActorName,
@@ -159,7 +161,6 @@ export class Cell {
       if (this.#state instanceof Opaque) this.#begin(this.#state)
       else if (this.#state instanceof Replicated && this.#state.done.length) this.#undoStray(this.#state)
       const { step, context } = task
-      if (step) this.#hasStreamed = true
       context.hosted = this.hosted
       const argument = step?.hasRequest === false ? undefined : argumentOf(task, this.hosted, handler)
       const handle = (given: unknown) => handler(this.#state as never, given, context)
@@ -182,11 +183,17 @@ export class Cell {
 
   #begin(state: Opaque<unknown>): void {
     try {
+      this.#unshare(state) // a stream may have been closed between turns
       state.begin(codeNamesOf(this.hosted))
-      if (!this.#hasStreamed) state.unshare()
     } catch (cause) {
       throw new Unreadable(`${describe(cause)} (actor ${this.actor.system}/${this.actor.name})`, { cause })
     }
+  }
+
+  #unshare(state: Opaque<unknown>): void {
+    if (!this.#mayShare || this.openStreams.size) return
+    this.#mayShare = false
+    state.unshare()
   }
 
   /** Undoes changes made after a turn had ended, for example by the rest of a rejected `Promise.all`. */
@@ -209,6 +216,8 @@ export class Cell {
       this.#isDeleted = deletesInstance
       if (!(state instanceof Replicated) && !(state instanceof Opaque)) return
       if (left || state instanceof Replicated) state.commit() // also forgets the objects that the handler has read
+      this.#mayShare = !deletesInstance
+      if (state instanceof Opaque) this.#unshare(state)
       if (operations.length && this.hosted) warnOfInitWrite(this.actor.system, this.hosted, task.action)
     } catch (reason) {
       this.#fail(task, reason)

@@ -21,6 +21,7 @@ function firstLoss(value: unknown, isState: boolean): { path: string; kind: stri
   if (typeof value !== 'object' || value === null || hasToJSON(value)) return undefined
   for (const key of Array.isArray(value) ? value.keys() : Object.keys(value)) {
     const part = (value as Record<string, unknown>)[key]
+    if (typeof part === 'string' || Number.isFinite(part)) continue
     if (isState && part instanceof Number) Reflect.set(value, key, Number(part))
     const loss = firstLoss(part, isState)
     if (loss) return { ...loss, path: `.${key}${loss.path}` }
@@ -29,7 +30,7 @@ function firstLoss(value: unknown, isState: boolean): { path: string; kind: stri
 }
 
 /** Returns what a value is if JSON would change it, apart from its contents, and otherwise "". */
-function lossyKind(value: unknown, isState: boolean): string {
+export function lossyKind(value: unknown, isState: boolean): string {
   if (isState && value instanceof Number) return lossyKind(Number(value), isState) // a Float, or its structured clone
   if (typeof value === 'number') return Number.isFinite(value) ? '' : `${value}`
   if (typeof value === 'function' || typeof value === 'symbol') return isState ? typeof value : ''

@@ -5,6 +5,7 @@ import { type Any, AnySchema } from '@bufbuild/protobuf/wkt'
 import { keysIn, NO_CODE, NO_NAMES } from './code-names.js'
 import { checkFaithful } from './faithful.js'
 import { dropFields, formatOf, type Migration } from './migrate.js'
+import { OwnedObjects } from './owned-objects.js'
 import {
   decodeDeclared,
   decodeNamed,
@@ -53,6 +54,7 @@ export abstract class Opaque<T> {
   #all: Fields = {}
   #isRewritten = false // the turn stores the state even if it changes nothing: a migration, or a generated value
   #isDryRun = false
+  #owned = new OwnedObjects()
 
   protected readonly upcasters: readonly Upcaster[] = []
   protected readonly schema: object | undefined = undefined
@@ -95,10 +97,17 @@ export abstract class Opaque<T> {
     this.#unknown?.beginTurn()
   }
 
-  /** For the host: replaces `value` with a copy that shares no object, as after a restart. */
+  /** For the host, between turns: replaces the objects that `value` may share with copies. */
   unshare(): void {
-    // Unknown fields are tied to the objects of `value`, which is then decoded again after each change.
-    if (!this.#unknown) this.value = unshared(this.value)
+    if (!this.#isLoaded) return
+    this.value = this.#owned.unshare(this.value)
+    // Unknown fields are tied to the objects that were decoded.
+    if (this.#unknown && this.#owned.hasFoundNew) this.#isLoaded = false
+  }
+
+  /** For `TestActor`: keeps the objects that a test has put into `value`, because it may inspect them later. */
+  adopt(): void {
+    this.#owned.adopt(this.value)
   }
 
   #isNamed(key: string): boolean {
@@ -119,6 +128,8 @@ export abstract class Opaque<T> {
     this.#foreign = NO_NAMES
     this.#foreignProperties = NO_NAMES
     const all = held?.typeUrl ? fieldsOf(ours, this.#read(held, initial)) : ours
+    this.#owned = new OwnedObjects()
+    this.value = this.#owned.unshare(this.value) // the initial state or an upcaster may use a constant
     this.#ours = ours
     this.#all = all
     this.#declared = encodeDeclared(all)
@@ -224,20 +235,6 @@ export abstract class Opaque<T> {
   toJSON(): T {
     return this.value
   }
-}
-
-/**
- * Copies the arrays and plain objects of a state. An earlier turn or the initial state may have put one object into two
- * fields, or a constant into the states of two actors, and an edit would change both. Other values stay as they are,
- * so that `checkFaithful` sees them.
- */
-function unshared<T>(value: T): T {
-  if (typeof value !== 'object' || value === null) return value
-  if (Array.isArray(value)) return value.map(unshared) as T
-  if (Object.getPrototypeOf(value) !== Object.prototype) return value
-  const copy = { ...value }
-  for (const key in copy) copy[key] = unshared(copy[key])
-  return copy
 }
 
 const READ_ACTIONS = ['get', 'Get', 'get_state', 'getState', 'GetState']

@@ -153,6 +153,7 @@ export class TestActor<S extends AnyState> {
   #commitState(): void {
     const { state } = this
     if (state instanceof Replicated || (state instanceof Opaque && state.left())) state.commit()
+    if (state instanceof Opaque) state.adopt()
   }
 
   /** Decodes an opaque state, which a host does only when the next turn begins. */

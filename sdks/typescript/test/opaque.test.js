@@ -312,3 +312,44 @@ for (const source of ['the initial state', 'an earlier turn']) {
     assert.deepEqual(address, { lines: [] })
   })
 }
+
+const Order = opaque(() => ({ billing: { lines: [] }, shipping: { lines: [] } }))
+const ORDER_HANDLERS = {
+  share: ({ value }) => Object.assign(value, { shipping: value.billing }),
+  edit: ({ value }) => value.shipping.lines.push('Ulm'),
+}
+
+for (const added of [{}, { note: 'new' }]) {
+  test(`a turn that changes no value leaves no shared object, with unknown fields ${JSON.stringify(added)}`, async () => {
+    const order = new TestActor('shop', actor('order', Order, ORDER_HANDLERS))
+    const Newer = opaque(() => ({ ...order.state.value, ...added }))
+    order.state.load(turn(Newer, { tags: {} }, (value) => ({ ...value, count: 1 })))
+    await order.call('share')
+    await order.call('edit')
+    assert.deepEqual(order.state.value, { billing: { lines: [] }, shipping: { lines: ['Ulm'] }, count: 1, ...added })
+  })
+}
+
+test('objects that a test has read or assigned stay in the state', async () => {
+  const order = new TestActor('shop', actor('order', Order, ORDER_HANDLERS))
+  const { value } = order.state
+  const shipping = { lines: [] }
+  value.shipping = shipping
+  await order.call('edit')
+  await order.call('edit')
+  assert.equal(order.state.value, value)
+  assert.deepEqual(shipping.lines, ['Ulm', 'Ulm'])
+})
+
+test('a getter of the state is evaluated again after an edit', async () => {
+  const Counted = opaque(() => ({
+    shipping: { lines: [] },
+    get count() {
+      return this.shipping.lines.length
+    },
+  }))
+  const order = new TestActor('shop', actor('order', Counted, ORDER_HANDLERS))
+  await order.call('edit')
+  await order.call('edit')
+  assert.equal(order.state.value.count, 2)
+})

@@ -1,0 +1,75 @@
+/** Keeps an opaque state a tree of its own objects, as it is after a restart. */
+import { lossyKind } from './faithful.js'
+import type { JsonObject } from './releases.js'
+
+/**
+ * The objects that belong to one state. A turn may put one object into two fields, or a constant into the states of two
+ * actors, and a later edit would change both. So an object is copied when it enters the state or gets a second place.
+ */
+export class OwnedObjects {
+  /** Whether the last pass found an object that was new or had two places. */
+  hasFoundNew = false
+  /** The last pass that found each object of the state. */
+  readonly #marks = new Map<object, { pass: number }>()
+  #foundCount = 0
+  #pass = 0
+
+  /** Replaces the new objects of a value with copies. All other objects keep their identity. */
+  unshare<T>(value: T): T {
+    this.#pass += 1
+    this.hasFoundNew = false
+    this.#foundCount = 0
+    const owned = isContainer(value) ? (this.#visit(value) as T) : value
+    if (this.#marks.size > this.#foundCount) {
+      for (const [each, { pass }] of this.#marks) if (pass !== this.#pass) this.#marks.delete(each)
+    }
+    return owned
+  }
+
+  /** Takes the objects of a value as they are. */
+  adopt(value: unknown): void {
+    if (!isContainer(value) || !canCopy(value)) return
+    this.#marks.set(value, { pass: this.#pass })
+    for (const part of Object.values(value)) this.adopt(part)
+  }
+
+  #visit(found: JsonObject): JsonObject {
+    let value = found
+    const mark = this.#marks.get(found)
+    if (mark?.pass === this.#pass - 1 && !Object.isFrozen(found)) {
+      mark.pass = this.#pass
+    } else {
+      this.hasFoundNew = true
+      if (!canCopy(found)) return found
+      value = Array.isArray(found) ? found.slice() : Object.setPrototypeOf({ ...found }, Object.getPrototypeOf(found))
+      this.#marks.set(value, { pass: this.#pass })
+    }
+    this.#foundCount += 1
+    if (Array.isArray(value)) {
+      for (let index = 0; index < value.length; index++) this.#visitPart(value, index, value[index])
+    } else {
+      for (const key in value) this.#visitPart(value, key, value[key])
+    }
+    return value
+  }
+
+  #visitPart(parent: object, key: string | number, part: unknown): void {
+    if (!isContainer(part)) return
+    const owned = this.#visit(part)
+    if (owned !== part) Reflect.set(parent, key, owned)
+  }
+}
+
+function isContainer(value: unknown): value is JsonObject {
+  return typeof value === 'object' && value !== null
+}
+
+/** Whether an object is only data. A copy would lose getters, hidden properties and the content of a `Map`. */
+function canCopy(value: object): boolean {
+  if (Array.isArray(value)) return true
+  if (value instanceof Number || lossyKind(value, true)) return false
+  return Object.getOwnPropertyNames(value).every((key) => {
+    const property = Object.getOwnPropertyDescriptor(value, key)
+    return property?.enumerable && 'value' in property
+  })
+}
