@@ -105,7 +105,9 @@ class _TrackedObjects(_Objects):
     def _read(self, key: str, stored: Any) -> Any:
         if key not in self._tracked:
             self._tracked[key] = self._load(stored)
-        return self._tracked[key].value
+        loaded = self._tracked[key]
+        self._loaded[id(loaded.value)] = loaded  # also an object that this turn has written
+        return loaded.value
 
     def _write(self, key: str, value: Any) -> None:
         """Stores an object. If the turn has read it or the key, the fields of other releases are preserved."""

@@ -152,8 +152,12 @@ WHITE = {"colour": "white", "tags": ("milk",)}
         (lambda state: state.put("c", state.pop("a")), {"b": WHITE, "c": GREEN}),
         (lambda state: state.put("a", state.pop("a")), {"a": GREEN, "b": WHITE}),
         (lambda state: state.update(a=state["b"], b=state["a"]), {"a": WHITE, "b": GREEN}),
+        (
+            lambda state: state.put("a", state["a"].model_copy()) or state.put("c", state.pop("a")),
+            {"b": WHITE, "c": GREEN},
+        ),
     ],
-    ids=["renamed", "put back", "swapped"],
+    ids=["renamed", "put back", "swapped", "copied and renamed"],
 )
 async def test_unknown_fields_move_with_their_object(handler, expected):
     async with running(LWWMap[Offer], handler) as kit:
