@@ -203,7 +203,8 @@ func (s *Set[T]) Values() []T {
 // Map is the state of an [LWWMap].
 type Map[V any] struct {
 	entries
-	reads readKeys[V]
+	reads   readKeys[V]
+	written map[string]V // what the running turn has put after reading a struct
 }
 
 // LWWMap makes the state of an actor a map from strings to values. If a key is written concurrently, the later write
@@ -217,19 +218,25 @@ func (m *Map[V]) load(value *wire.Data) error { return m.loadKeys(value) }
 func (m *Map[V]) changeKeys(parts *wire.ChangedParts) error { return m.applyKeys(parts) }
 
 func (m *Map[V]) commit() {
+	if m.hasMovedUnknown() {
+		warnOnce(movedWarning)
+	}
 	m.entries.commit()
 	m.reads.keys = nil
+	m.written = nil
 }
 
 func (m *Map[V]) rollBack() {
 	m.entries.rollBack()
 	m.reads.keys = nil
+	m.written = nil
 }
 
 // Put sets the value of a key. If the turn has read that key, a struct keeps the stored fields that it does not declare.
 // Put panics, which fails the turn, if the mesh can't hold the value.
 func (m *Map[V]) Put(key string, value V) {
 	data := m.reads.replacement(key, m.now[key], value)
+	m.recordWritten(key, value)
 	m.record("put", mustHold(key), data)
 	m.put(key, data)
 }

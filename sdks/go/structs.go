@@ -20,7 +20,7 @@ import (
 // goroutines.
 type readKeys[V any] struct {
 	mutex sync.Mutex
-	keys  map[string]bool
+	keys  map[string]*wire.Data // the stored value at the first read; nil if the key was absent
 }
 
 // read decodes the value of a key, and records that the turn has read it.
@@ -30,9 +30,11 @@ func (r *readKeys[V]) read(key string, stored *wire.Data) V {
 		r.mutex.Lock()
 		defer r.mutex.Unlock()
 		if r.keys == nil {
-			r.keys = map[string]bool{}
+			r.keys = map[string]*wire.Data{}
 		}
-		r.keys[key] = true
+		if r.keys[key] == nil {
+			r.keys[key] = stored
+		}
 	}
 	return value
 }
@@ -40,7 +42,7 @@ func (r *readKeys[V]) read(key string, stored *wire.Data) V {
 // replacement encodes the next value of a key. If the turn has read the key, the new value is an edit of the stored
 // one, and keeps the fields that its structs do not declare. It panics if the mesh can't hold the value.
 func (r *readKeys[V]) replacement(key string, stored *wire.Data, value V) *wire.Data {
-	if !r.keys[key] || stored.GetKind() == nil {
+	if _, isRead := r.keys[key]; !isRead || stored.GetKind() == nil {
 		return mustHold(value)
 	}
 	if readsAnyAsJSON(reflect.TypeFor[V]()) {
