@@ -57,6 +57,10 @@ _SECOND_NS: Final = 1_000_000_000
 # triggers a request, so the interval matters only if responses are lost or nobody writes.
 _RETRY_NS: Final = _SECOND_NS
 
+# How long such a request waits for the voters. Later responses are discarded, so this must exceed a round trip between
+# busy nodes, or no write would be resolved.
+_CONFIRM_NS: Final = 5 * _SECOND_NS
+
 # How long a local write may stay in doubt while another activation's value does not change. This node then takes a new
 # ballot to force a decision, which preempts the other activation. The time is therefore well above what a healthy
 # activation needs to get a ballot, write, and move its outbox calls out of the state.
@@ -154,7 +158,7 @@ class InDoubtWrites:
         self._asked[ticket] = key, lineage
         self._busy.add(key)
         self._replica.acknowledge(
-            ticket, key, None, level=MAJORITY, timeout_ns=_RETRY_NS, now_ns=now_ns, ballots={key: lineage.ballot}
+            ticket, key, None, level=MAJORITY, timeout_ns=_CONFIRM_NS, now_ns=now_ns, ballots={key: lineage.ballot}
         )
 
     def _lineage(self, key: EntryKey) -> Lineage:

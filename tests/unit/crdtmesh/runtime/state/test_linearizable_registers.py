@@ -516,3 +516,20 @@ def test_silent_voter_delays_one_write_by_a_tenth_of_a_second(silent: str, has_b
     mesh.advance(100)
     assert (STATE_CHANGED, "anna") == mesh.told("a", call)
     assert (STATE_CHANGED, "bob") == mesh.told("a", mesh.ask("a", "swap", "carl"))
+
+
+@pytest.mark.parametrize("one_way_ms", [100, 600, 900])
+def test_both_contending_writers_learn_their_outcome_when_voters_respond_slowly(one_way_ms: int) -> None:
+    mesh = Seats()
+    mesh.take("a", "anna", key=SEAT._replace(key="other"))
+    mesh.hold("ab", "ac", "ba", "bc", "ca", "cb")
+    calls = {name: mesh.ask(name, "compare_and_set", None, name, timeout_ms=30_000) for name in "ab"}
+    for _ in range(30):
+        in_flight, mesh.late = mesh.late, {way: [] for way in mesh.late}
+        mesh.advance(one_way_ms)
+        for way, payloads in in_flight.items():
+            node = mesh.nodes[way[1]]
+            for payload in payloads:
+                node.replica.receive(payload, way[0], now_ns=node.now_ns, wall_ms=node.wall_ms)
+        mesh.deliver()
+    assert {STATE_CHANGED, STATE_UNCHANGED} == {mesh.told(name, call)[0] for name, call in calls.items()}
