@@ -175,10 +175,10 @@ class CallCommands:
             self._change(turn, lambda wall_ms: scheduler.cancellation.remove(keys))
         elif dead:
             self._change(turn, partial(scheduler.dead_letters.drop, dead[0]))
+        elif (cron := scheduler.crons.with_id(name)) is not None:
+            self._end(turn, cron)
         elif (message := self._list.message_with(name)) is not None:
             self._change(turn, partial(scheduler.schedules.clear, message))
-        elif (cron := next((each for key, each in scheduler.crons.cached() if id_of(key) == name), None)) is not None:
-            self._end(turn, cron.schedule)
         elif (projection := scheduler.projections.gaps.find(name)) is not None:
             self._change(turn, partial(scheduler.projections.gaps.drop, projection, name))
         elif self._skip(name):

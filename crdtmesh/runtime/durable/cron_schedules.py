@@ -29,6 +29,7 @@ from crdtmesh.replication.state.durable_calls import outbox_call_key
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import OPAQUE_TYPE, ActorDefinition
+from crdtmesh.runtime.durable.call_index import id_of
 from crdtmesh.runtime.durable.cron_cache import CachedBucket, CachedSchedule, is_ahead
 from crdtmesh.runtime.durable.cron_progress import (
     CRON_MARK,
@@ -120,6 +121,7 @@ class CronSchedules:
         self._definition_of = definition_of
         self._arm = arm
         self._known: dict[ActorAddress, dict[EntryKey, CachedSchedule]] = {}
+        self._keys_by_id: dict[str, EntryKey] = {}  # of the schedules in `_known`
         self._buckets: dict[EntryKey, CachedBucket] = {}
         # A bucket is a register with the progress of many schedules. `_ready` has the buckets that need a write,
         # because a schedule is due or the value still embeds calls from an earlier write. `_waiting` has the buckets
@@ -158,6 +160,11 @@ class CronSchedules:
         """Returns the schedule under a key, or None if it has ended."""
         known = self._find(key)
         return None if known is None else known.schedule
+
+    def with_id(self, name: str) -> CronSchedule | None:
+        """Returns the schedule with this id (`id_of`), or None."""
+        key = self._keys_by_id.get(name)
+        return None if key is None else self.find(key)
 
     def _find(self, key: EntryKey) -> CachedSchedule | None:
         return self._known.get(actor_of(key), {}).get(key)
@@ -205,6 +212,7 @@ class CronSchedules:
         if schedule.times.is_interval:
             self._kernel.replica.require_format(6)
         bucket.schedules[name] = key
+        self._keys_by_id[id_of(key)] = key
         known = self._known.setdefault(schedule.actor, {})[key] = CachedSchedule(value, schedule)
         self._schedule_next(key, known, bucket.taken.get(name, NO_PROGRESS))
 
@@ -248,6 +256,7 @@ class CronSchedules:
         self._to_check.discard(key)
         self.problems.pop(key, None)
         actor, bucket, name = actor_of(key), self._buckets[bucket_of(key)], name_in_bucket(key)
+        self._keys_by_id.pop(id_of(key), None)
         bucket.schedules.pop(name, None)
         bucket.due.pop(key, None)
         if name in bucket.taken:

@@ -1,11 +1,14 @@
 """The operator commands that list and manage durable calls."""
 
+import hashlib
 from typing import Any
+from unittest import mock
 
 import pytest
 
 from crdtmesh.common.cron_times import parse_cron
 from crdtmesh.crdts.core import values
+from crdtmesh.runtime.durable import call_index
 from crdtmesh.runtime.durable.call_list import ListedCall, read_report
 from crdtmesh.runtime.durable.cron_schedule import CronSchedule
 from crdtmesh.runtime.errors import ErrorCode
@@ -169,3 +172,17 @@ def test_schedule_whose_calls_could_not_be_stored_is_refused(excess):
     node.connect(reporting(""))
     cron = CronSchedule(REPORT, "echo", parse_cron("@daily"), payload=bytes(values.VALUE_SIZE_BYTES_MAX + excess))
     assert ErrorCode.INVALID_REQUEST == node.failure(asked(node, "schedule", cron)).code
+
+
+def test_dropping_a_schedule_does_not_hash_the_keys_of_all_others() -> None:
+    node = agreeing()
+    node.connect(reporting(""))
+    for minute in range(40):
+        cron = CronSchedule(REPORT, "echo", parse_cron(f"{minute} 6 * * *"), by="operator/anna")
+        node.reply(asked(node, "schedule", cron))
+    last = call_index.id_of(cron.key)
+    with mock.patch.object(call_index, "blake2b", wraps=hashlib.blake2b) as hashes:
+        assert STATE_CHANGED == node.reply(asked(node, "drop", last)).type_url
+        assert STATE_UNCHANGED == node.reply(asked(node, "drop", last)).type_url
+    assert hashes.call_count < 10
+    assert 39 == len(listed(node))
