@@ -107,3 +107,17 @@ async def test_all_readers_agree_after_each_release_write_and_migration(seed):
                 assert {} == (await mesh.migrate(rng.choice(model.names))).failures
             outdated_count = await assert_readers_agree(mesh, model, kind, rng)
             assert not (choice == "migrate" and outdated_count)
+
+
+@pytest.mark.parametrize("class_name", ["Line", "Größe"])
+async def test_all_readers_show_a_state_that_has_passed_the_upcaster_of_a_nested_class(class_name):
+    line = make_dataclass(class_name, [("cents", int)])
+    evolves(upcast=lambda _, stored: {"cents": 100 * stored["euros"]})(line)
+    lists = [(name, list[line], field(default_factory=list)) for name in ("lines", "saved")]
+    kind = make_dataclass("Cart", [("f0", int, 0), *lists])
+    async with deployment(release(kind)) as mesh:
+        await mesh.put("a", f0=7, lines=[{"cents": 200}])
+        assert ([{"f0": 7}], 0) == await mesh.mirrored("SELECT f0 FROM cart")
+        assert {"f0": 7, "lines": [{"cents": 200}], "saved": []} == await mesh.stored("a")
+        async with mesh.client.live("shop", parent="cart", of=kind) as typed:
+            assert kind(7, [line(200)]) == typed["a"]

@@ -14,7 +14,8 @@ from typing import Any, Final
 from crdtmesh.crdts.core.values import PlainValue, encode
 from crdtmesh.wire import payloads
 
-_TYPE_URL: Final = re.compile(r"[\w.-]+/[\w.]+")
+# The segments between the host and the name are the versions of nested classes; see `common.state_versions`.
+_TYPE_URL: Final = re.compile(r"[\w.-]+/(?:[^/]+/)*[\w.]+")
 
 
 class JsonState(dict[str, Any]):
