@@ -43,7 +43,7 @@ from crdtmesh.sdk.actors.specs import ActionSpec as ActionSpec  # noqa: PLC0414 
 from crdtmesh.sdk.actors.specs import ActorSpec as ActorSpec  # noqa: PLC0414 - exported for type checkers
 from crdtmesh.sdk.actors.ttl import ttl_text
 from crdtmesh.sdk.actors.type_aliases import without_aliases
-from crdtmesh.sdk.actors.type_hints import excluded_fields
+from crdtmesh.sdk.actors.type_hints import excluded_fields, models_with_extras
 from crdtmesh.sdk.actors.value_types import warn_of_value_type
 from crdtmesh.sdk.errors import DefinitionError
 from crdtmesh.sdk.live.base import LiveState
@@ -162,6 +162,11 @@ class System:
             warnings.warn(f"state: {name} has init=False, so it is not stored and its changes are lost", stacklevel=2)
         for name in excluded_fields(state):
             warn_once(f"state: {name} has exclude=True, so it is not stored and its changes are lost")
+        for name in models_with_extras(state):
+            warn_once(
+                f'state: {name} has extra="allow", so replacing it with a new object erases the fields of other '
+                "releases; change it in place, or use model_copy"
+            )
         warn_of_value_type(f"{self.name}/{names[0] if names else ''}", state)
         return self._declare(names, options, is_template=unnamed, was=earlier_names("actor", was))
 

@@ -104,6 +104,12 @@ def init_aliases(kind: Any) -> dict[str, str]:
     return aliases
 
 
+def models_with_extras(annotation: Any) -> list[str]:
+    """Returns the names of the Pydantic models within an annotation that have `extra="allow"`."""
+    models: list[Any] = list(filter(is_model, _classes_from([annotation], _parts_of)))
+    return sorted(model.__name__ for model in models if model.model_config.get("extra") == "allow")
+
+
 def excluded_fields(annotation: Any) -> list[str]:
     """Returns the fields within an annotation that a Pydantic model leaves out of its JSON, as `Class.field`."""
     models = filter(is_model, _classes_from([annotation], _parts_of))

@@ -159,6 +159,17 @@ def test_excluded_field_of_a_state_is_not_stored_and_warns_once(caplog):
     assert {"name": "ann"} == decode(*after_turns(Login, encode({}), lambda _: Login(name="ann", password="x")))
 
 
+def test_state_that_allows_extra_fields_warns_and_keeps_them_in_a_copy(caplog):
+    class Profile(BaseModel, extra="allow"):
+        name: str = ""
+
+    System("shop").actor("profiles", state=dict[str, Profile])
+    (message,) = caplog.messages
+    assert 'Profile has extra="allow"' in message
+    stored = after_turns(Profile, encode({"note": "new"}), lambda state: state.model_copy(update={"name": "ann"}))
+    assert {"name": "ann", "note": "new"} == decode(*stored)
+
+
 def test_object_may_stand_in_for_a_class_with_its_fields_except_in_a_union():
     @dataclass
     class Account:
