@@ -21,7 +21,7 @@ from crdtmesh.crdts.errors import CrdtError, InvalidOperation
 from crdtmesh.replication.agreement.registers import GONE_MS, VERSION_BYTES, decoded, write_without_ballot
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.outputs import EntryKey, EventRun
-from crdtmesh.replication.state.expiry import NO_EXPIRY_MS, expires_ms, expiry_key
+from crdtmesh.replication.state.expiry import expires_ms, expiry_key
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.definition import OPAQUE_TYPE
 from crdtmesh.runtime.events import StateConflict
@@ -202,10 +202,8 @@ class RegisterUpdates:
                 return STATE_UNCHANGED, before
             value = operation.arguments[-1] if operation.arguments else None
         is_idle = before is None and value is None and not has_swap(update.operations)
-        is_exempting = update.ttl_ms == NO_EXPIRY_MS and current.lineage.lifetime is not None
-        return STATE_UNCHANGED if is_idle or not (
-            update.operations or update.ttl_ms or is_exempting
-        ) else STATE_CHANGED, value
+        is_empty = not update.operations and update.ttl_ms is None
+        return STATE_UNCHANGED if is_idle or is_empty else STATE_CHANGED, value
 
     def _write(
         self,
