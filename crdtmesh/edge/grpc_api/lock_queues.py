@@ -142,6 +142,15 @@ class LockQueue:
                     self._queues.update(self._key, "remove", [ticket])
                 self._advance_soon()
 
+    def withdraw(self, holder: object) -> None:
+        """Ends the requests of a program that releases the lock.
+
+        A cancelled waiter's release may overtake the cancellation. Its request would then hold the lock for a ttl.
+        """
+        for waiter in self.waiters.values():
+            if waiter.holder == holder:
+                waiter.answer()
+
     def advance(self) -> None:
         """Starts the first waiter's attempt if the lock is free, and answers the waiters whose turn is near."""
         self._read()

@@ -309,6 +309,9 @@ class StateServicer(state_pb2_grpc.StateServicer):
         update = swap_of(key, request, timeout_ms=timeout_ms_of(context))
         replied = self._pending.update(update)
         if (queue := self.locks.by_lock.get(key)) is not None:
+            match update.operations[0].arguments:
+                case (holder, None):  # a compare-and-set that releases the lock
+                    queue.withdraw(holder)
             queue.advance()  # before the engine's next pass, which then commits a release and an acquisition together
         response = swapped(request, *await self._written(update, await replied, request))
         response.token = self._token(request, key.system, key.key)

@@ -275,3 +275,14 @@ def test_malformed_request_is_refused(run: Run, fields: dict[str, str]) -> None:
             await mesh.call("State.AwaitLock", state_pb2.AwaitLockRequest(name="printer", **fields))
 
     run(story)
+
+
+def test_cancelled_waiter_does_not_get_the_lock_if_its_release_overtakes_the_cancellation(run: Run) -> None:
+    async def story(mesh: LockNode) -> None:
+        async with mesh.lock():
+            waiter = await mesh.arrive("cancelled", node=lambda *call: asyncio.shield(mesh.call(*call)))
+            waiter.cancel()
+            await asyncio.wait([waiter])
+        await mesh.take_turn("next", wait=5)
+
+    run(story)
