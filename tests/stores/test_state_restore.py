@@ -1,8 +1,13 @@
 """`crdtmesh state restore` undoes single mistakes on a running node."""
 
+from unittest import mock
+
 import pytest
 
+from crdtmesh.cli.state.restored_entries import Restorer
+from crdtmesh.config.settings import NodeConfig
 from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.node.data.backup_entries import BackupEntries
 from crdtmesh.sdk import Client
 from tests.e2e.cli import crdtmesh
 from tests.stores.nodes import run
@@ -123,3 +128,22 @@ async def test_restored_namesake_is_listed_and_leaves_the_bare_name_to_the_first
 
         assert ["account", "loan"] == [each.parent for each in await client.instances("shop")]
         assert 10 == await client.invoke("shop", "42", "add", 0)
+
+
+async def restore_missing_account(client, folder):
+    """Restores in this process, so that a test can act between the steps."""
+    saved = BackupEntries(folder / "night.backup", NodeConfig(name="a", storage_key_file=folder / "storage.key"))
+    [key] = saved.keys("shop", "account")
+    return await Restorer(client, "majority", only_missing=True, is_dry_run=False).restore(saved.read(key))
+
+
+async def test_second_run_lists_an_instance_of_which_an_interrupted_run_wrote_only_the_state(shop, tmp_path):
+    client, restore = shop
+    for flags in ((), ("--only-missing",)):
+        await client.delete("shop", "ann", parent="account")
+        with mock.patch.object(Restorer, "_record", side_effect=InterruptedError), pytest.raises(InterruptedError):
+            await restore_missing_account(client, tmp_path)
+
+        await restore("shop/ann", "--parent", "account", *flags)
+
+        assert ["ann"] == [each.name for each in await client.instances("shop")]

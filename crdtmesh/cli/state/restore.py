@@ -114,11 +114,11 @@ def _selected(
 
 def _show(results: Sequence[Result], *, is_dry_run: bool) -> None:
     for key, action, reason, _, effect in results:
-        if action != "unchanged":
+        if action != "unchanged" or reason:
             name, parent = split_entry_key(key.key)
             kind = f"instance of {parent}" if parent else key.type_name
             detail = effect if is_dry_run and effect else reason
-            echo(visible(f"{action:8}{key.system}/{name} ({kind})" + (f": {detail}" if detail else "")))
+            echo(visible(f"{action:7} {key.system}/{name} ({kind})" + (f": {detail}" if detail else "")))
 
 
 def _summarize(results: Sequence[Result], *, output: str, is_dry_run: bool) -> None:

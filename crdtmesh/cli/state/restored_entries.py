@@ -10,7 +10,14 @@ from typing import Final, Literal, NamedTuple
 
 from crdtmesh.cli.state import once
 from crdtmesh.cli.state.restore_losses import Loss, loss_of
-from crdtmesh.common.entry_keys import RecordKind, split_entry_key
+from crdtmesh.common.entry_keys import (
+    INSTANCE_SEPARATOR,
+    MESH_SYSTEM,
+    NAMESAKE_PREFIX,
+    SPAWNED_PREFIX,
+    RecordKind,
+    split_entry_key,
+)
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import CrdtError
 from crdtmesh.crdts.reverting import is_same, revert, revert_two_phase_set
@@ -70,14 +77,14 @@ class Restorer:
         if saved.has_ballot and key.key.startswith((locks.KEY_PREFIX, once.KEY_PREFIX)):
             return Result(key, "skipped", "an earlier holder must not replace the current holder")
         live = await self.client.state.get(*key, read=self.level)
+        note = "" if live is None else await self._record_if_unlisted(saved)
         if live is not None and self.only_missing:
-            return Result(key, "unchanged")
-        note = ""
+            return Result(key, "unchanged", note)
         try:
             operations = _operations(saved, live)
             expiry_change = "" if live is None else _expiry_change(saved, live)
             if not operations and not expiry_change:
-                return Result(key, "unchanged")
+                return Result(key, "unchanged", note)
             if not self.is_dry_run:
                 await self._write(saved, live, operations)
                 if live is None and saved.record is not None:
@@ -89,7 +96,8 @@ class Restorer:
         if live is None:
             return Result(key, "created", note)
         loss = loss_of(key.type_name, live.value, readable(saved.value)) if operations else Loss()
-        return Result(key, "changed", lost=loss.values, effect="; ".join(filter(None, (loss.text, expiry_change))))
+        effect = "; ".join(filter(None, (loss.text, expiry_change)))
+        return Result(key, "changed", note, lost=loss.values, effect=effect)
 
     async def _write(self, saved: SavedEntry, live: StateEntry | None, operations: Sequence[Operation]) -> None:
         key, state, ttl_s = saved.key, self.client.state, _ttl_s(saved)
@@ -101,6 +109,27 @@ class Restorer:
                 await state.update(*key, (), write=self.level, ttl=0, without_value=True)
             for update in _updates(operations) if operations else [[]]:
                 await state.update(*key, update, write=self.level, ttl=ttl_s, without_value=True)
+
+    async def _record_if_unlisted(self, saved: SavedEntry) -> str:
+        """Records an instance of which an interrupted run wrote only the state. Returns a note if that fails."""
+        if saved.record is None or self.is_dry_run:
+            return ""
+        try:
+            return "" if await self._is_recorded(saved.key) else await self._record(saved.key, saved.record)
+        except CallError as error:
+            if error.outcome != "not_applied":
+                raise
+            return f"this instance may not be listed: {error}"
+
+    async def _is_recorded(self, state: EntryKey) -> bool:
+        name, parent = split_entry_key(state.key)
+        name_key = SPAWNED_PREFIX + INSTANCE_SEPARATOR.join((state.system, name))
+        namesake_key = NAMESAKE_PREFIX + INSTANCE_SEPARATOR.join((state.system, name, parent))
+        for key in (name_key, namesake_key):
+            record = await self.client.state.get(MESH_SYSTEM, key, "FWWRegister", read=self.level)
+            if record is not None and record.value == parent:
+                return True
+        return False
 
     async def _record(self, state: EntryKey, kind: RecordKind) -> str:
         """Records the instance of a restored state. Returns a note if that is left to the instance's next call."""
