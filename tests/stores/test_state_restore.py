@@ -147,3 +147,19 @@ async def test_second_run_lists_an_instance_of_which_an_interrupted_run_wrote_on
         await restore("shop/ann", "--parent", "account", *flags)
 
         assert ["ann"] == [each.name for each in await client.instances("shop")]
+
+
+async def test_only_missing_leaves_an_instance_that_is_created_between_the_read_and_the_write(shop, tmp_path):
+    client, _ = shop
+    await client.delete("shop", "ann", parent="account")
+    write = Restorer._write
+
+    async def write_after_a_call(*arguments):
+        await client.invoke("shop", "ann", "add", 3, parent="account")
+        return await write(*arguments)
+
+    with mock.patch.object(Restorer, "_write", write_after_a_call):
+        result = await restore_missing_account(client, tmp_path)
+
+    assert "unchanged" == result.action
+    assert 3 == await client.invoke("shop", "ann", "add", 0)

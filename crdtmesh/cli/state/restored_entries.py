@@ -86,7 +86,8 @@ class Restorer:
             if not operations and not expiry_change:
                 return Result(key, "unchanged", note)
             if not self.is_dry_run:
-                await self._write(saved, live, operations)
+                if not await self._write(saved, live, operations):
+                    return Result(key, "unchanged")
                 if live is None and saved.record is not None:
                     note = await self._record(key, saved.record)
         except (CallError, CrdtError) as error:
@@ -99,8 +100,12 @@ class Restorer:
         effect = "; ".join(filter(None, (loss.text, expiry_change)))
         return Result(key, "changed", note, lost=loss.values, effect=effect)
 
-    async def _write(self, saved: SavedEntry, live: StateEntry | None, operations: Sequence[Operation]) -> None:
+    async def _write(self, saved: SavedEntry, live: StateEntry | None, operations: Sequence[Operation]) -> bool:
+        """Writes an entry. Returns False if it had to be missing, but was created after it was read."""
         key, state, ttl_s = saved.key, self.client.state, _ttl_s(saved)
+        if saved.has_ballot and self.only_missing:
+            created = await state.compare_and_set(key.system, key.key, None, saved.value, ttl=ttl_s)
+            return created.applied
         if saved.has_ballot:  # a plain write would lose to any value that has a ballot
             await state.swap(key.system, key.key, saved.value, ttl=ttl_s)
         else:
@@ -109,6 +114,7 @@ class Restorer:
                 await state.update(*key, (), write=self.level, ttl=0, without_value=True)
             for update in _updates(operations) if operations else [[]]:
                 await state.update(*key, update, write=self.level, ttl=ttl_s, without_value=True)
+        return True
 
     async def _record_if_unlisted(self, saved: SavedEntry) -> str:
         """Records an instance of which an interrupted run wrote only the state. Returns a note if that fails."""
