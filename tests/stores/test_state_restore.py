@@ -163,3 +163,15 @@ async def test_only_missing_leaves_an_instance_that_is_created_between_the_read_
 
     assert "unchanged" == result.action
     assert 3 == await client.invoke("shop", "ann", "add", 0)
+
+
+async def test_only_missing_names_an_entry_that_an_interrupted_run_may_have_written_in_part(shop):
+    client, restore = shop
+    await client.state.update("shop", "customers", "ORSet", Operation("remove", (3_999,)))
+    await client.counter("shop", "paid").increment(1)
+
+    reasons = await restore("--prefix", "shop/", "--only-missing", field="reason")
+
+    assert "without --only-missing" in reasons["customers"]
+    assert "" == reasons["paid"]
+    assert "" == reasons["account\x1fann"]

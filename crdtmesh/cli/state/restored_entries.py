@@ -40,6 +40,8 @@ _TTL_S_MIN: Final = 0.001  # 0 would mean that the entry never expires
 # An expiry time is written as a TTL, so it arrives later by the duration of the request.
 _EXPIRY_TOLERANCE_S: Final = 2.0
 
+_MAY_BE_PARTIAL: Final = "differs from the backup; if its restore was interrupted, restore it without --only-missing"
+
 
 class Result(NamedTuple):
     """What was done with an entry, or what a dry run would do.
@@ -79,7 +81,7 @@ class Restorer:
         live = await self.client.state.get(*key, read=self.level)
         note = "" if live is None else await self._record_if_unlisted(saved)
         if live is not None and self.only_missing:
-            return Result(key, "unchanged", note)
+            return Result(key, "unchanged", _MAY_BE_PARTIAL if _may_be_partial(saved, live) else note)
         try:
             operations = _operations(saved, live)
             expiry_change = "" if live is None else _expiry_change(saved, live)
@@ -160,6 +162,16 @@ def _operations(saved: SavedEntry, live: StateEntry | None) -> list[Operation]:
     elif live is not None and is_same(current, saved.value):
         return []
     return revert(type_name, current, saved.value)
+
+
+def _may_be_partial(saved: SavedEntry, live: StateEntry) -> bool:
+    """Whether an entry differs from its saved value, and creating it takes several updates."""
+    if is_same(live.value, saved.value):
+        return False
+    try:
+        return len(list(_updates(_operations(saved, None)))) > 1
+    except CrdtError:  # no run can have written a part of it
+        return False
 
 
 def _expiry_change(saved: SavedEntry, live: StateEntry) -> str:
