@@ -175,3 +175,13 @@ async def test_only_missing_names_an_entry_that_an_interrupted_run_may_have_writ
     assert "without --only-missing" in reasons["customers"]
     assert "" == reasons["paid"]
     assert "" == reasons["account\x1fann"]
+
+
+@pytest.mark.usefixtures("shop")
+async def test_only_missing_warns_of_concurrent_writers(nodes, tmp_path):
+    backup = (str(tmp_path / "night.backup"), "--storage-key-file", str(tmp_path / "storage.key"))
+
+    done = await crdtmesh("state", "restore", *backup, "shop/offer", "--only-missing", endpoint=nodes.started[0].grpc)
+
+    assert 0 == done.code
+    assert "stop the writers" in done.err

@@ -28,6 +28,11 @@ if TYPE_CHECKING:
 ENTRIES_IN_FLIGHT: Final = 32
 """Enough to share commits, and few enough to leave the node to its other clients."""
 
+_CONCURRENT_WRITES: Final = (
+    "warning: --only-missing can overwrite an entry that is created while the command runs, except a single-writer "
+    "actor or a linearizable register; stop the writers of other entries first"
+)
+
 
 @click.command(name="restore")
 @click.argument("backup", metavar="FILE", type=click.Path(path_type=Path, dir_okay=False))
@@ -83,6 +88,8 @@ async def command(  # noqa: PLR0913 - one for each option
     selected = [key for text in keys for key in _selected(saved, text, parent, actors, is_prefix=False)]
     selected += [key for text in prefixes for key in _selected(saved, text, parent, actors, is_prefix=True)]
     selected = list(dict.fromkeys(selected))  # a counter that was restored twice at once would overshoot
+    if only_missing and output != "json":
+        click.echo(_CONCURRENT_WRITES, err=True)
     restorer = Restorer(client, level=write, only_missing=only_missing, is_dry_run=dry_run)
     results: list[Result] = []
     for start in range(0, len(selected), ENTRIES_IN_FLIGHT):
