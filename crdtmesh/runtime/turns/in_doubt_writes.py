@@ -239,7 +239,7 @@ class InDoubtWrites:
 
         The outcome matters while a caller waits for it. If the turn has further calls to start, it matters until
         `_WORKFLOW_GRACE_NS` after the deadline. This also forces a decision under a new ballot if no other activation
-        has written since the last tick, or if the value has not changed for `_STALLED_NS`.
+        has written, or if the value has not changed for `_STALLED_NS`.
         """
         self._next_ns = now_ns + _RETRY_NS
         unchanged, self._unchanged = self._unchanged, {}
@@ -260,8 +260,7 @@ class InDoubtWrites:
                     since_ns = now_ns
                 self._unchanged[key] = lineage.stamp, since_ns
                 is_own = last is not None and is_newest(self._activations, last, lineage)
-                # A rival's write may be in flight, and a new ballot would preempt it and put it in doubt too.
-                if now_ns - since_ns >= (_RETRY_NS if is_own else _STALLED_NS):
+                if is_own or now_ns - since_ns >= _STALLED_NS:
                     self._kernel.delegate(Need.CONFIRM, key, now_ns)
             else:
                 del self._turns[key]

@@ -535,22 +535,20 @@ def test_both_contending_writers_learn_their_outcome_when_voters_respond_slowly(
     assert {STATE_CHANGED, STATE_UNCHANGED} == {mesh.told(name, call)[0] for name, call in calls.items()}
 
 
-def test_preempted_writer_leaves_its_rival_time_to_write_before_it_takes_a_higher_ballot() -> None:
+def with_unused_ballot(*unsent: str) -> Seats:
+    """Returns a mesh in which b has prepared a higher ballot than a's, except in these directions, and then froze."""
     mesh = Seats()
     mesh.take("a", "anna")
-    claim = mesh.nodes["a"].runtime._lifecycle.by_key[SEAT].claim
-    ballot = claim.ballot
-    mesh.hold("ab", "cb")  # b's ballot is promised, but b does not learn that
+    mesh.hold("ab", "cb", *unsent)
     mesh.ask("b", "swap", "bob")
     mesh.advance(1_000)  # b asks both voters
+    return mesh
+
+
+def test_rival_that_crashes_after_its_prepare_delays_a_write_by_one_second() -> None:
+    mesh = with_unused_ballot()
+    mesh.cut("ab", "bc")
     call = mesh.ask("a", "swap", "again")
-    for _ in range(100):
-        if mesh.nodes["a"].runtime._in_doubt_writes.next_ns() is not None:
-            break
-        mesh.advance(50)
-    for _ in range(15):
-        mesh.advance(100)
-    assert ballot == claim.ballot
-    for _ in range(40):
+    for _ in range(12):
         mesh.advance(100)
     assert (STATE_CHANGED, "anna") == mesh.told("a", call)
