@@ -169,6 +169,7 @@ class QuorumWrites:
         for batch in self._batches.values():
             batch.asked.pop(peer, None)
             self._ask(batch)
+            self._recount_when_patience_ends(batch)
 
     def end_claims(self) -> None:
         """Ends all writes under a ballot with `LevelTimeout`, because this node is joining another mesh."""
@@ -211,6 +212,8 @@ class QuorumWrites:
             self._tick_batch(batch, now_ns)
             if batch.waiters:
                 self._at(batch.due_ns, number)
+                if now_ns < batch.patient_until_ns:
+                    self._recount_when_patience_ends(batch)
 
     # --- batches
 
@@ -245,6 +248,11 @@ class QuorumWrites:
         """Asks all voters after a refusal, because the voters that were asked so far cannot decide the write."""
         batch.widen_ns = None
         self._ask(batch)
+
+    def _recount_when_patience_ends(self, batch: Batch) -> None:
+        """Arms the timer of a refused batch for the time from which unreachable voters are no longer awaited."""
+        if batch.refused:
+            self._at(batch.patient_until_ns, batch.number)
 
     def _complete_ready(self, batch: Batch) -> None:
         """Completes the calls that enough voters have confirmed, and fails those that a higher ballot has preempted.

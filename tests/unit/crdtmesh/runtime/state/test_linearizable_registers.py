@@ -552,3 +552,15 @@ def test_rival_that_crashes_after_its_prepare_delays_a_write_by_one_second() -> 
     for _ in range(12):
         mesh.advance(100)
     assert (STATE_CHANGED, "anna") == mesh.told("a", call)
+
+
+@pytest.mark.parametrize("unsent", ["ba", "bc"])
+@pytest.mark.parametrize("crash_ms", [0, 2_500])
+def test_write_succeeds_if_a_crashed_rival_got_the_promise_of_only_one_voter(unsent: str, crash_ms: int) -> None:
+    mesh = with_unused_ballot(unsent)
+    call = mesh.ask("a", "swap", "again", timeout_ms=10_000)
+    for elapsed_ms in range(0, 5_000, 50):
+        if elapsed_ms == crash_ms:
+            mesh.cut("ab", "bc")
+        mesh.advance(50)
+    assert (STATE_CHANGED, "anna") == mesh.told("a", call)
