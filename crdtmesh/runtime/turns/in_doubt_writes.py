@@ -34,7 +34,7 @@ is retried. A single-entry update by the node is also retried if its write was l
 from collections.abc import Hashable, Mapping
 from typing import Final
 
-from crdtmesh.replication.agreement.ballots import ballot_of
+from crdtmesh.replication.agreement.ballots import Ballot, ballot_of
 from crdtmesh.replication.levels import MAJORITY
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress, state_key
@@ -94,9 +94,10 @@ class InDoubtWrites:
         self._replica = kernel.replica
         self._replies = replies
         self._turns: dict[EntryKey, list[Turn]] = {}
-        # The values that a majority is being asked to confirm, by ticket. Each entry has at most one request in flight.
+        # The values that a majority is being asked to confirm, by ticket. Each entry has at most one request in flight
+        # per ballot, because a request under a preempted ballot may wait for a frozen voter until it times out.
         self._asked: dict[Hashable, tuple[EntryKey, Lineage]] = {}
-        self._busy: set[EntryKey] = set()
+        self._busy: set[tuple[EntryKey, Ballot]] = set()
         # Detects entries whose value has stopped changing. For each entry: the ballot and write number at the last
         # tick, and the time when they were first seen.
         self._unchanged: dict[EntryKey, tuple[bytes, int]] = {}
@@ -151,12 +152,12 @@ class InDoubtWrites:
     def _ask(self, key: EntryKey, now_ns: int) -> None:
         """Asks a majority to confirm an entry's value, under the ballot with which that value was written."""
         lineage = self._lineage(key)
-        if key in self._busy or not lineage.stamps:
+        if (key, lineage.ballot) in self._busy or not lineage.stamps:
             return
         self._last += 1
         ticket = ("fate", self._last)
         self._asked[ticket] = key, lineage
-        self._busy.add(key)
+        self._busy.add((key, lineage.ballot))
         self._replica.acknowledge(
             ticket, key, None, level=MAJORITY, timeout_ns=_CONFIRM_NS, now_ns=now_ns, ballots={key: lineage.ballot}
         )
@@ -171,7 +172,7 @@ class InDoubtWrites:
         if asked is None:
             return
         key, lineage = asked
-        self._busy.discard(key)
+        self._busy.discard((key, lineage.ballot))
         turns = self._turns.pop(key, [])
         if is_confirmed:
             turns = [turn for turn in turns if not self._resolve(turn, lineage)]

@@ -564,3 +564,20 @@ def test_write_succeeds_if_a_crashed_rival_got_the_promise_of_only_one_voter(uns
             mesh.cut("ab", "bc")
         mesh.advance(50)
     assert (STATE_CHANGED, "anna") == mesh.told("a", call)
+
+
+def test_request_that_awaits_a_frozen_rival_does_not_delay_the_decision_under_a_new_ballot() -> None:
+    mesh = Seats()
+    mesh.take("a", "anna")
+    mesh.hold("ba", "cb")
+    mesh.ask("b", "swap", "bob")
+    mesh.advance(1_000)  # c promises b's ballot
+    mesh.hold("ba", "ca")  # this discards b's prepare for a
+    call = mesh.ask("a", "swap", "again", timeout_ms=10_000)
+    mesh.advance(100)
+    mesh.hold("ab")  # b has refused the write, and freezes
+    mesh.release("ba")
+    mesh.release("ca")
+    for _ in range(20):
+        mesh.advance(100)
+    assert (STATE_CHANGED, "anna") == mesh.told("a", call)
