@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import functools
-import re
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
-from typing import Any, Final, Literal, NamedTuple
+from typing import Any, Final, Literal
 
 from crdtmesh.common.durations import milliseconds
 from crdtmesh.common.entry_keys import split_entry_key
@@ -69,7 +68,7 @@ class WatchEvent:
         is_expired: for "deleted": the entry expired by the node's clock.
         reason: why a snapshot starts: "first"; "other_node" if the token is from another node or from before a restart;
             "expired" if the token is too old; "other_selection" if the token is for other entries.
-        token: resumes a watch after this event.
+        token: resumes a watch without missing a later event. Events of the same batch may be repeated.
     """
 
     kind: WatchKind
@@ -93,34 +92,6 @@ class WatchEvent:
     def parent(self) -> str:
         """The name of the template, if this entry is the state of one of its instances; otherwise empty."""
         return split_entry_key(self.key)[1]
-
-
-class _Position(NamedTuple):
-    """The content of an event's token. The node's tokens only name whole responses, which may have many events.
-
-    A position within responses is an alphanumeric prefix of the node's token. If an earlier SDK sends that unchanged,
-    the node takes it for the token of another run, and starts with a snapshot.
-
-    Attributes:
-        node_token: the token of the last response that was delivered completely.
-        responses: how many of the next responses were converted to events together.
-        events: how many of those events were delivered.
-    """
-
-    node_token: str
-    responses: int = 0
-    events: int = 0
-
-    @classmethod
-    def parse(cls, token: str) -> _Position:
-        found = re.fullmatch(r"event([0-9]{1,9})of([0-9]{1,9})after(.+)", token)
-        if found is None:
-            return cls(token)
-        events, responses, node_token = found.groups()
-        return cls(node_token, int(responses), int(events))
-
-    def token(self) -> str:
-        return f"event{self.events}of{self.responses}after{self.node_token}"
 
 
 def watch_request(
@@ -172,13 +143,8 @@ async def watch_events(
     shown = _Shown()
     responses = Resumed(open_again, "watch")
     paced = ReadCoalescer(read)
-    position = _Position.parse(request.resume_token)
-    token = request.resume_token = position.node_token
+    token = request.resume_token
     try:
-        if position.responses:
-            for event in await _remaining_events(read, position):
-                yield shown.complete(event)
-            token = request.resume_token
         while True:
             come = await paced.take()
             for together in [come] if len(come) >= JOINED_MIN else [[response] for response in come]:
@@ -188,19 +154,6 @@ async def watch_events(
     finally:
         paced.close()
         responses.close()
-
-
-async def _remaining_events(
-    read: Callable[[], Awaitable[state_pb2.WatchStateResponse]], position: _Position
-) -> list[WatchEvent]:
-    """Reads partly delivered responses again, and returns their other events, or the start of a new snapshot."""
-    replayed = []
-    for _ in range(position.responses):
-        response = await read()
-        if response.snapshot_begins:
-            return list(_events([response], ""))
-        replayed.append(response)
-    return list(_events(replayed, position.node_token))[position.events :]
 
 
 class _Shown:
@@ -245,8 +198,8 @@ class _Shown:
 def _events(responses: Sequence[state_pb2.WatchStateResponse], before: str) -> Iterator[WatchEvent]:
     """Converts responses to events, and merges consecutive changes of the same entry.
 
-    Only the last event gets the new resume token. The others get their position after the previous token, `before`.
-    If a snapshot begins, they get no token, because `before` would resume the earlier watch without a snapshot.
+    Only the last event gets the new resume token. The others get the previous token, `before`, so that resuming from
+    them skips nothing.
     """
     runs: list[list[WatchEvent]] = []
     # For each entry, its latest list of consecutive changes, to which a further change can be appended.
@@ -254,9 +207,10 @@ def _events(responses: Sequence[state_pb2.WatchStateResponse], before: str) -> I
     for response in responses:
         if response.snapshot_begins:
             open_runs.clear()  # a new snapshot replaces all earlier entries
+            before = ""  # that token would resume the earlier watch, without the rest of this snapshot
             runs.append([WatchEvent(kind="snapshot", reason=_REASONS.get(response.snapshot_begins, "expired"))])
         for change in response.changes:
-            event = _event(change)
+            event = _event(change, before)
             entry = (event.system, event.key, event.type_name)
             run = open_runs.pop(entry, None)
             if event.kind != "changed" or run is None or type(event.change) is not type(run[0].change):
@@ -267,13 +221,8 @@ def _events(responses: Sequence[state_pb2.WatchStateResponse], before: str) -> I
         if response.snapshot_complete:
             runs.append([WatchEvent(kind="complete")])
     events = [event for run in runs for event in _fewest(run)]
-    is_resumable = bool(before) and not any(response.snapshot_begins for response in responses)
-    for count, event in enumerate(events[:-1], 1):
-        if is_resumable:
-            # Set in place, because `replace` is slow and a snapshot may have a million entries.
-            object.__setattr__(event, "token", _Position(before, len(responses), count).token())
-        yield event
     if events:
+        yield from events[:-1]
         yield replace(events[-1], token=responses[-1].resume_token)
 
 
@@ -335,11 +284,11 @@ def _joined_maps(first: MapChange, then: MapChange) -> MapChange:
     )
 
 
-def _event(change: state_pb2.StateChange) -> WatchEvent:
+def _event(change: state_pb2.StateChange, token: str) -> WatchEvent:
     key, kind = change.key, _KINDS[change.kind]
     value = readable(values.plain_from_value(change.value)[1]) if change.HasField("value") else None
     if kind == "present":  # fast path, because a snapshot may have a million entries
-        return WatchEvent(kind=kind, system=key.system, key=key.key, type_name=key.type, value=value)
+        return WatchEvent(kind=kind, system=key.system, key=key.key, type_name=key.type, value=value, token=token)
     return WatchEvent(
         kind=kind,
         system=key.system,
@@ -350,6 +299,7 @@ def _event(change: state_pb2.StateChange) -> WatchEvent:
         change=_change(change),
         is_lagged=change.lagged,
         is_expired=change.expired,
+        token=token,
     )
 
 

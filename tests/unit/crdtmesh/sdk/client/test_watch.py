@@ -110,12 +110,7 @@ async def test_slow_reader_sees_the_current_state(monkeypatch: pytest.MonkeyPatc
     monkeypatch.setattr(read_coalescing, "BUSY_SHARE", 100.0)  # the machine may be slow too
     changes = [[stock(n, n + 1), items(frozenset(range(n)), frozenset(range(n + 1)))] for n in range(TAKEN_MAX)]
     *_, count, listed = await shown(numbered(changes), busy_s=0.2)
-    assert (0, TAKEN_MAX, True, f"event1of{TAKEN_MAX}after0") == (
-        count.old_value,
-        count.value,
-        count.is_lagged,
-        count.token,
-    )
+    assert (0, TAKEN_MAX, True, "0") == (count.old_value, count.value, count.is_lagged, count.token)
     assert (tuple(range(TAKEN_MAX)), f"{TAKEN_MAX}") == (listed.value, listed.token)
     assert SetChange(added=tuple(range(TAKEN_MAX))) == listed.change
 
@@ -133,31 +128,6 @@ async def test_slow_reader_of_answers_is_given_the_last_one(monkeypatch: pytest.
         assert b"0" == (await anext(answers))[1]
         await asyncio.sleep(0.2)
         assert b"%d" % TAKEN_MAX == (await anext(answers))[1]
-
-
-async def first_event(token: str, responses: Sequence[state_pb2.WatchStateResponse]) -> WatchEvent:
-    """Resumes a watch at a node that sends these responses after the token "0"."""
-
-    async def open_call(request: state_pb2.WatchStateRequest, _: object) -> Call:
-        assert "0" == request.resume_token
-        return Call(responses)
-
-    async with aclosing(watch_events(open_call, state_pb2.WatchStateRequest(resume_token=token))) as events:
-        return await anext(events)
-
-
-@pytest.mark.parametrize("merged", [1, 20])
-async def test_token_resumes_after_its_event_within_a_batch(merged: int) -> None:
-    changes = [[stock(n, n + 1), items(frozenset(), frozenset({n})), prices({}, {f"{n}": n})] for n in range(merged)]
-    responses = numbered(changes)[1:]
-    for event, following in pairwise(_events(responses, "0")):
-        assert following == await first_event(event.token, responses)
-
-
-async def test_expired_token_within_a_batch_skips_nothing_of_the_snapshot() -> None:
-    snapshot, batch = numbered([[stock(0, 1), prices({}, {"a": 1})]])
-    event, _ = _events([batch], "0")
-    assert "snapshot" == (await first_event(event.token, [snapshot])).kind
 
 
 def test_entries_of_a_new_snapshot_do_not_resume_the_earlier_watch() -> None:
