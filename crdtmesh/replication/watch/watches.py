@@ -53,7 +53,8 @@ from crdtmesh.replication.watch.subscription import (
 BATCH_EVENTS_MAX: Final = 1_024
 BATCH_SIZE_BYTES_MAX: Final = 512 * 1024
 
-# Entries read per tick. This takes a few milliseconds, during which the engine cannot serve calls.
+# Entries read per tick. This takes a few milliseconds, during which the engine cannot serve calls. The last
+# batch of changes in a tick may exceed the limit.
 READS_PER_TICK_MAX: Final = 1_024
 
 INTERVAL_MS_MAX: Final = 60_000
@@ -277,7 +278,9 @@ class Watches:
             if reads_left <= 0:
                 break
             if watch.due_ns <= now_ns:
-                reads_left -= self._take(watch, min(reads_left, BATCH_EVENTS_MAX), now_ns)
+                # Ending a batch of changes at the tick's limit would split even a small atomic update.
+                count = BATCH_EVENTS_MAX if watch.is_complete else min(reads_left, BATCH_EVENTS_MAX)
+                reads_left -= self._take(watch, count, now_ns)
                 if watch.committing is not None:
                     ticket = WatchTicket(watch.number, watch.committing.seq)
                     if watch.is_on_disks:

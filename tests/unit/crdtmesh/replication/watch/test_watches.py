@@ -291,3 +291,17 @@ def test_latest_only_reader_gets_whole_values_and_the_node_stores_none() -> None
     read()
     assert [(WatchKind.DELETED, text, None, None)] == latest
     assert sum(each.size_bytes for each in watch.shown.values()) < 1_000
+
+
+def test_changes_of_one_tick_stay_in_one_batch_when_watches_exceed_the_read_limit(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("crdtmesh.replication.watch.watches.READS_PER_TICK_MAX", 3)
+    desk = Desk()
+    watches = [desk.open(), desk.open()]
+    for watch in watches:
+        desk.read_all(watch, Reader())
+    desk.update(STOCK, increment())
+    desk.update(LIST, add("milk"))
+    desk.sync()
+    assert [2, 2] == [len(watch.queue[0].events) for watch in watches]
