@@ -177,11 +177,16 @@ async def test_only_missing_names_an_entry_that_an_interrupted_run_may_have_writ
     assert "" == reasons["account\x1fann"]
 
 
-@pytest.mark.usefixtures("shop")
-async def test_only_missing_warns_of_concurrent_writers(nodes, tmp_path):
+async def test_only_missing_warns_only_if_it_can_overwrite_a_concurrent_write(shop, nodes, tmp_path):
+    client, _ = shop
     backup = (str(tmp_path / "night.backup"), "--storage-key-file", str(tmp_path / "storage.key"))
+    command = ("state", "restore", *backup, "--prefix", "shop/", "--only-missing")
+    for key in ("seat", "paid", "cart"):
+        await client.state.delete("shop", key)
+    assert "" == (await crdtmesh(*command, endpoint=nodes.started[0].grpc)).err
+    await client.state.delete("shop", "offer")
 
-    done = await crdtmesh("state", "restore", *backup, "shop/offer", "--only-missing", endpoint=nodes.started[0].grpc)
+    done = await crdtmesh(*command, endpoint=nodes.started[0].grpc)
 
     assert 0 == done.code
     assert "stop the writers" in done.err

@@ -29,8 +29,8 @@ ENTRIES_IN_FLIGHT: Final = 32
 """Enough to share commits, and few enough to leave the node to its other clients."""
 
 _CONCURRENT_WRITES: Final = (
-    "warning: --only-missing can overwrite an entry that is created while the command runs, except a single-writer "
-    "actor or a linearizable register; stop the writers of other entries first"
+    "warning: some of the created entries have no conditional write, so --only-missing can overwrite a value that is "
+    "written at the same moment; stop the writers of such entries during a restore"
 )
 
 
@@ -88,8 +88,6 @@ async def command(  # noqa: PLR0913 - one for each option
     selected = [key for text in keys for key in _selected(saved, text, parent, actors, is_prefix=False)]
     selected += [key for text in prefixes for key in _selected(saved, text, parent, actors, is_prefix=True)]
     selected = list(dict.fromkeys(selected))  # a counter that was restored twice at once would overshoot
-    if only_missing and output != "json":
-        click.echo(_CONCURRENT_WRITES, err=True)
     restorer = Restorer(client, level=write, only_missing=only_missing, is_dry_run=dry_run)
     results: list[Result] = []
     for start in range(0, len(selected), ENTRIES_IN_FLIGHT):
@@ -97,6 +95,8 @@ async def command(  # noqa: PLR0913 - one for each option
         results += await asyncio.gather(*map(restorer.restore, entries))
         if output != "json":
             _show(results[start:], is_dry_run=dry_run)
+    if only_missing and output != "json" and any(result.may_overwrite for result in results):
+        click.echo(_CONCURRENT_WRITES, err=True)
     _summarize(results, output=output, is_dry_run=dry_run)
 
 
@@ -120,7 +120,7 @@ def _selected(
 
 
 def _show(results: Sequence[Result], *, is_dry_run: bool) -> None:
-    for key, action, reason, _, effect in results:
+    for key, action, reason, _, effect, _ in results:
         if action != "unchanged" or reason:
             name, parent = split_entry_key(key.key)
             kind = f"instance of {parent}" if parent else key.type_name
@@ -134,7 +134,7 @@ def _summarize(results: Sequence[Result], *, output: str, is_dry_run: bool) -> N
         entries = [
             {"system": key.system, "key": key.key, "type": key.type_name, "action": action, "reason": reason}
             | {"lost": lost, "effect": effect}
-            for key, action, reason, lost, effect in results
+            for key, action, reason, lost, effect, _ in results
         ]
         click.echo(json.dumps({"dry_run": is_dry_run, "entries": entries}))
     else:

@@ -49,6 +49,7 @@ class Result(NamedTuple):
     Attributes:
         lost: the number of elements or values that the restore removes or overwrites.
         effect: describes that loss, and a change of the expiry time.
+        may_overwrite: whether creating the entry can replace a concurrent write, even with `only_missing`.
     """
 
     key: EntryKey
@@ -56,6 +57,7 @@ class Result(NamedTuple):
     reason: str = ""
     lost: int = 0
     effect: str = ""
+    may_overwrite: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,7 +99,8 @@ class Restorer:
                 raise
             return Result(key, "failed", str(error))
         if live is None:
-            return Result(key, "created", note)
+            is_additive = key.type_name.endswith(("Counter", "Set"))
+            return Result(key, "created", note, may_overwrite=not (saved.has_ballot or is_additive))
         loss = loss_of(key.type_name, live.value, readable(saved.value)) if operations else Loss()
         effect = "; ".join(filter(None, (loss.text, expiry_change)))
         return Result(key, "changed", note, lost=loss.values, effect=effect)
