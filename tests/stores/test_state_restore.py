@@ -167,6 +167,8 @@ async def test_only_missing_leaves_an_instance_that_is_created_between_the_read_
 
 async def test_only_missing_names_an_entry_that_an_interrupted_run_may_have_written_in_part(shop):
     client, restore = shop
+    await client.state.update("shop", "customers", "ORSet", Operation("add", ("new",)))
+    assert {"customers": ""} == await restore("shop/customers", "--only-missing", field="reason")
     await client.state.update("shop", "customers", "ORSet", Operation("remove", (3_999,)))
     await client.counter("shop", "paid").increment(1)
 

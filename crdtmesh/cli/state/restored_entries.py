@@ -40,7 +40,10 @@ _TTL_S_MIN: Final = 0.001  # 0 would mean that the entry never expires
 # An expiry time is written as a TTL, so it arrives later by the duration of the request.
 _EXPIRY_TOLERANCE_S: Final = 2.0
 
-_MAY_BE_PARTIAL: Final = "differs from the backup; if its restore was interrupted, restore it without --only-missing"
+_MAY_BE_PARTIAL: Final = (
+    "lacks values of the backup; if its restore was interrupted, restore it without --only-missing, "
+    "which discards later changes"
+)
 
 
 class Result(NamedTuple):
@@ -168,13 +171,14 @@ def _operations(saved: SavedEntry, live: StateEntry | None) -> list[Operation]:
 
 
 def _may_be_partial(saved: SavedEntry, live: StateEntry) -> bool:
-    """Whether an entry differs from its saved value, and creating it takes several updates."""
+    """Whether an entry lacks a part of its saved value, and creating it takes several updates."""
     if is_same(live.value, saved.value):
         return False
     try:
-        return len(list(_updates(_operations(saved, None)))) > 1
+        updates = list(_updates(_operations(saved, None)))
     except CrdtError:  # no run can have written a part of it
         return False
+    return len(updates) > 1 and loss_of(saved.key.type_name, saved.value, live.value).values > 0
 
 
 def _expiry_change(saved: SavedEntry, live: StateEntry) -> str:
