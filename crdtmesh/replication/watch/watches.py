@@ -19,6 +19,7 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple, Protocol
 from weakref import WeakValueDictionary
 
+from crdtmesh.common.watch_batches import BATCH_EVENTS_MAX, BATCH_SIZE_BYTES_MAX
 from crdtmesh.crdts.core.base import WHOLE, Touched
 from crdtmesh.crdts.yjs.y_document import Y_DOCUMENT
 from crdtmesh.errors import MeshError
@@ -46,12 +47,6 @@ from crdtmesh.replication.watch.subscription import (
     event_size,
     resolved,
 )
-
-# A batch of watch events is sent as one message, and is closed when it reaches either limit. The limits keep it far
-# below the endpoint's maximum of 16 MiB. Much smaller batches would make snapshots slow, because each batch waits for a
-# commit, and a busy disk may manage only four commits per second.
-BATCH_EVENTS_MAX: Final = 1_024
-BATCH_SIZE_BYTES_MAX: Final = 512 * 1024
 
 # Entries read per tick. This takes a few milliseconds, during which the engine cannot serve calls. The last
 # batch of changes in a tick may exceed the limit.

@@ -15,6 +15,8 @@ from typing import Any, Final, NamedTuple
 
 from crdtmesh.common.entry_keys import entry_key, split_entry_key
 from crdtmesh.common.state_formats import StateFormat
+from crdtmesh.common.watch_batches import BATCH_EVENTS_MAX, BATCH_SIZE_BYTES_MAX
+from crdtmesh.sdk.actors.advice import warn_once
 from crdtmesh.sdk.actors.state_reader import StateReader
 from crdtmesh.sdk.entries.declared_actors import (
     DeclaredActor,
@@ -51,6 +53,11 @@ ACTORS_INTERVAL_S: Final = 5.0
 
 # Pause before a flush is repeated, so that the watch can notice the broken connection first.
 _FLUSH_PAUSE_S: Final = 0.05
+
+_SPLIT_WARNING: Final = (
+    "a live copy has received a full batch of changes, so it may briefly show a part of an update_together; "
+    "store values that must be seen together in one entry"
+)
 
 
 class Stored(NamedTuple):
@@ -212,6 +219,8 @@ class LiveFeed:
     def _apply(self, response: state_pb2.WatchStateResponse) -> None:
         if response.snapshot_begins:
             self._unconfirmed = {(name, type_name) for name, types in self.entries.items() for type_name in types}
+        if self.is_connected and _is_full(response):
+            warn_once(_SPLIT_WARNING)
         changes = dict(map(self._decode, response.changes))
         self._unconfirmed.difference_update(changes)
         if response.snapshot_complete:
@@ -355,3 +364,7 @@ class LiveFeed:
         self.version += 1
         self._changed.set()
         self._changed = asyncio.Event()
+
+
+def _is_full(response: state_pb2.WatchStateResponse) -> bool:
+    return len(response.changes) >= BATCH_EVENTS_MAX or response.ByteSize() >= BATCH_SIZE_BYTES_MAX

@@ -11,6 +11,7 @@ from typing import Any, Final, Literal
 from crdtmesh.common.durations import milliseconds
 from crdtmesh.common.entry_keys import split_entry_key
 from crdtmesh.crdts.core.values import PlainValue, encode
+from crdtmesh.sdk.actors.advice import warn_once
 from crdtmesh.sdk.entries.read_values import WatchedSet, readable, with_changes
 from crdtmesh.sdk.errors import CallError
 from crdtmesh.sdk.transport.messages import message_of
@@ -26,6 +27,11 @@ SnapshotReason = Literal["", "first", "other_node", "expired", "other_selection"
 _KINDS: Final[Mapping[int, WatchKind]] = {1: "present", 2: "absent", 3: "changed", 4: "deleted"}
 
 _REASONS: Final[Mapping[int, SnapshotReason]] = {1: "first", 2: "other_node", 3: "expired", 4: "other_selection"}
+
+_REPEAT_WARNING: Final = (
+    "a watch has resumed with a batch of several events, and repeats them if its token came from one of them; "
+    "store a token, with the effects of its events, only when it changes"
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -137,13 +143,16 @@ async def watch_events(
 
     async def read() -> state_pb2.WatchStateResponse:
         response: state_pb2.WatchStateResponse = await anext(responses)
+        is_first = bool(given_token) and request.resume_token == given_token
+        if is_first and len(response.changes) > 1 and not response.snapshot_begins:
+            warn_once(_REPEAT_WARNING)
         request.resume_token = response.resume_token
         return response
 
     shown = _Shown()
     responses = Resumed(open_again, "watch")
     paced = ReadCoalescer(read)
-    token = request.resume_token
+    token = given_token = request.resume_token
     try:
         while True:
             come = await paced.take()

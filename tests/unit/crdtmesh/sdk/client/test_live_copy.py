@@ -10,6 +10,7 @@ import pytest
 
 from crdtmesh.common.state_versions import versioned_url
 from crdtmesh.sdk import LiveCopy, evolves
+from crdtmesh.sdk.actors.advice import warn_once
 from crdtmesh.sdk.client import live_feed
 from crdtmesh.sdk.errors import CallTimeout, ConnectionLost, InvalidRequest, LimitReached
 from crdtmesh.sdk.modes import ANY_CLASS
@@ -255,3 +256,15 @@ async def test_class_without_upcasters_reads_a_migrated_state_only_if_all_its_fi
             assert Bill(Decimal(1)) == copy["whole"]
         with pytest.raises(payloads.UnreadableAnswer, match="later release"):
             copy.get("renamed")
+
+
+async def test_full_batch_of_changes_causes_a_warning_and_a_snapshot_does_not(caplog):
+    warn_once.cache_clear()
+    node = OldNode()
+    keys = [f"key-{number}" for number in range(1_024)]
+    node.snapshot(dict.fromkeys(keys, 1))
+    async with node.live():
+        assert "full batch" not in caplog.text
+        node.send(dict.fromkeys(keys, 2))
+        await node.responses.join()
+        assert "full batch" in caplog.text

@@ -14,6 +14,7 @@ from google.protobuf.any_pb2 import Any as AnyMessage
 from hypothesis import assume, given
 from hypothesis import strategies as st
 
+from crdtmesh.sdk.actors.advice import warn_once
 from crdtmesh.sdk.client.answer_watch import watched
 from crdtmesh.sdk.client.watch import MapChange, SetChange, WatchEvent, _events, watch_events
 from crdtmesh.sdk.errors import NodeDraining
@@ -190,3 +191,13 @@ async def test_failure_is_delivered_after_earlier_changes() -> None:
         await messages.take()
     assert [4] == await messages.take()
     messages.close()
+
+
+@pytest.mark.parametrize(("count", "warns"), [(1, False), (2, True)])
+async def test_resumed_watch_warns_if_its_first_batch_may_repeat_events(count, warns, caplog) -> None:
+    warn_once.cache_clear()
+    _, batch = numbered([[stock(0, 1), prices({}, {"a": 1})][:count]])
+    request = state_pb2.WatchStateRequest(resume_token="0")
+    async with aclosing(watch_events(AsyncMock(return_value=Call([batch])), request)) as events:
+        assert 1 == (await anext(events)).value
+    assert warns == ("repeats them" in caplog.text)
