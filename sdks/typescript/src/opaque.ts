@@ -55,6 +55,7 @@ export abstract class Opaque<T> {
   #isRewritten = false // the turn stores the state even if it changes nothing: a migration, or a generated value
   #isDryRun = false
   #owned = new OwnedObjects()
+  #ownedTags: object | undefined // differs from `tags` if a turn has assigned them
 
   protected readonly upcasters: readonly Upcaster[] = []
   protected readonly schema: object | undefined = undefined
@@ -97,10 +98,11 @@ export abstract class Opaque<T> {
     this.#unknown?.beginTurn()
   }
 
-  /** For the host, between turns: replaces the objects that `value` may share with copies. */
+  /** For the host, between turns: replaces the objects that `value` and `tags` may share with copies. */
   unshare(): void {
     if (!this.#isLoaded) return
     this.value = this.#owned.unshare(this.value)
+    if (this.tags !== this.#ownedTags) this.#copyTags(this.tags)
     // Unknown fields are tied to the objects that were decoded.
     if (this.#unknown && this.#owned.hasFoundNew) this.#isLoaded = false
   }
@@ -108,6 +110,12 @@ export abstract class Opaque<T> {
   /** For `TestActor`: keeps the objects that a test has put into `value`, because it may inspect them later. */
   adopt(): void {
     this.#owned.adopt(this.value)
+    this.#ownedTags = this.tags
+  }
+
+  #copyTags(tags: Record<string, string> | undefined): void {
+    this.tags = { ...tags }
+    this.#ownedTags = this.tags
   }
 
   #isNamed(key: string): boolean {
@@ -129,13 +137,14 @@ export abstract class Opaque<T> {
     this.#foreignProperties = NO_NAMES
     const all = held?.typeUrl ? fieldsOf(ours, this.#read(held, initial)) : ours
     this.#owned = new OwnedObjects()
-    this.value = this.#owned.unshare(this.value) // the initial state or an upcaster may use a constant
+    // The initial state or an upcaster may use a constant, and bytes are a view of the stored state.
+    this.value = this.#owned.unshare(this.value)
     this.#ours = ours
     this.#all = all
     this.#declared = encodeDeclared(all)
     const isNamed = (key: string) => this.#isNamed(key)
     this.#unknown = UnknownFields.of(this.value, { schema: this.schema, ours, all, isNamed, foreign: this.#foreign })
-    this.tags = { ...this.#kept?.tags }
+    this.#copyTags(this.#kept?.tags)
     this.commit()
     this.#isRewritten = held?.typeUrl ? this.#hasGenerated(held, hasNewInitial) : hasNewInitial
   }

@@ -41,13 +41,13 @@ export class OwnedObjects {
     } else {
       this.hasFoundNew = true
       if (!canCopy(found)) return found
-      value = Array.isArray(found) ? found.slice() : Object.setPrototypeOf({ ...found }, Object.getPrototypeOf(found))
+      value = shallowCopy(found) as JsonObject
       this.#marks.set(value, { pass: this.#pass })
     }
     this.#foundCount += 1
     if (Array.isArray(value)) {
       for (let index = 0; index < value.length; index++) this.#visitPart(value, index, value[index])
-    } else {
+    } else if (!(value instanceof Uint8Array)) {
       for (const key in value) this.#visitPart(value, key, value[key])
     }
     return value
@@ -64,9 +64,15 @@ function isContainer(value: unknown): value is JsonObject {
   return typeof value === 'object' && value !== null
 }
 
+function shallowCopy(value: object): object {
+  if (Array.isArray(value)) return value.slice()
+  if (value instanceof Uint8Array) return Uint8Array.prototype.slice.call(value) // a Buffer's `slice` does not copy
+  return Object.setPrototypeOf({ ...value }, Object.getPrototypeOf(value))
+}
+
 /** Whether an object is only data. A copy would lose getters, hidden properties and the content of a `Map`. */
 function canCopy(value: object): boolean {
-  if (Array.isArray(value)) return true
+  if (Array.isArray(value) || value instanceof Uint8Array) return true
   if (value instanceof Number || lossyKind(value, true)) return false
   return Object.getOwnPropertyNames(value).every((key) => {
     const property = Object.getOwnPropertyDescriptor(value, key)

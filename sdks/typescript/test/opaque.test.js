@@ -353,3 +353,31 @@ test('a getter of the state is evaluated again after an edit', async () => {
   await order.call('edit')
   assert.equal(order.state.value.count, 2)
 })
+
+const Bytes = opaque(() => Buffer.from([0]))
+
+test('an edit does not change a constant that was assigned as the tags or the bytes', async () => {
+  const constants = { tags: {}, value: Buffer.from([1]) }
+  const handlers = {
+    reset: (state) => void Object.assign(state, constants),
+    edit(state) {
+      state.tags.owner = 'Ada'
+      state.value[0] += 1
+    },
+  }
+  const tested = new TestActor('shop', actor('bitmap', Bytes, handlers))
+  await tested.call('reset')
+  await tested.call('edit')
+  assert.deepEqual(constants, { tags: {}, value: Buffer.from([1]) })
+  assert.deepEqual(tested.state.value, Buffer.from([2]))
+})
+
+test('a rollback undoes an edit of stored bytes', () => {
+  const state = new Bytes()
+  state.load(turn(Bytes, { tags: {} }, () => Buffer.from([1])))
+  state.begin()
+  state.value[0] += 1
+  state.rollBack()
+  state.begin()
+  assert.deepEqual([...state.value], [1])
+})
