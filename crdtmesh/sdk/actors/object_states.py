@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import Callable, Mapping
-from typing import Any, ClassVar, Final, get_args, get_origin
+from typing import Any, ClassVar, Final, NamedTuple, get_args, get_origin
 
 from crdtmesh.common.state_versions import versioned_url
 from crdtmesh.crdts.core.operations import Operation
@@ -81,6 +81,11 @@ class _Objects(Snapshot[Any]):
         return payloads.decode(*self.of.to_store(value, encoded, unknown or UnknownFields()))
 
 
+class _FirstRead(NamedTuple):
+    key: str
+    loaded: LoadedState
+
+
 class _TrackedObjects(_Objects):
     """Remembers the objects that a turn has read or written, and stores those that it has changed in place.
 
@@ -90,28 +95,49 @@ class _TrackedObjects(_Objects):
     def __init__(self, *initial: Any, **named: Any) -> None:
         super().__init__(*initial, **named)
         self._tracked: dict[str, LoadedState] = {}
+        self._first_reads: dict[int, _FirstRead] = {}  # by identity; includes objects that this turn has written
 
     @property
     def pending(self) -> list[Operation]:
         for key, loaded in list(self._tracked.items()):
-            if self._holds(key) and (loaded.is_generated or self.of.encode(loaded.value) != loaded.known):
+            if not self._holds(key):
+                continue
+            # In a swap, an object leaves its first key only after it was put under the second.
+            source = self._before_move(loaded.value)
+            lacks_fields = source is not None and source.unknown is not loaded.unknown
+            if lacks_fields or loaded.is_generated or self.of.encode(loaded.value) != loaded.known:
                 self._write(key, loaded.value)
         return self._operations
 
     def _end_turn(self) -> None:
         super()._end_turn()
         self._tracked.clear()
+        self._first_reads.clear()
 
     def _read(self, key: str, stored: Any) -> Any:
         if key not in self._tracked:
             self._tracked[key] = self._load(stored)
         loaded = self._tracked[key]
-        self._loaded[id(loaded.value)] = loaded  # also an object that this turn has written
+        self._first_reads.setdefault(id(loaded.value), _FirstRead(key, loaded))
         return loaded.value
+
+    def _before_move(self, value: Any) -> LoadedState | None:
+        """Returns the first read of an object that has since left that key, and otherwise None.
+
+        A new object that is put under several keys has not moved, so each key keeps its own unknown fields.
+        """
+        first = self._first_reads.get(id(value))
+        if first is None:
+            return None
+        current = self._current(first.key)
+        return first.loaded if current is None or current.value is not value else None
+
+    def _current(self, key: str) -> LoadedState | None:
+        return self._tracked.get(key) if self._holds(key) else None
 
     def _write(self, key: str, value: Any) -> None:
         """Stores an object. If the turn has read it or the key, the fields of other releases are preserved."""
-        before = self._origin(value, self._tracked.get(key) if self._holds(key) else None)
+        before = self._origin(value, self._before_move(value) or self._current(key))
         unknown = UnknownFields() if before is None else before.unknown
         self._store(key, self._as_map(value, unknown))
         if isinstance(value, dict):

@@ -146,6 +146,18 @@ GREEN = {"colour": "green", "tags": ("tea",)}
 WHITE = {"colour": "white", "tags": ("milk",)}
 
 
+def swap_copies(state):
+    state.update(a=state["a"].model_copy(), b=state["b"].model_copy())
+    state.update(a=state["b"], b=state["a"])
+
+
+def reset_all(state):
+    empty = Offer()
+    for key in "ab":
+        if state.value[key].tags:
+            state.put(key, empty)
+
+
 @pytest.mark.parametrize(
     ("handler", "expected"),
     [
@@ -156,8 +168,10 @@ WHITE = {"colour": "white", "tags": ("milk",)}
             lambda state: state.put("a", state["a"].model_copy()) or state.put("c", state.pop("a")),
             {"b": WHITE, "c": GREEN},
         ),
+        (swap_copies, {"a": WHITE, "b": GREEN}),
+        (reset_all, {"a": {**GREEN, "tags": ()}, "b": {**WHITE, "tags": ()}}),
     ],
-    ids=["renamed", "put back", "swapped", "copied and renamed"],
+    ids=["renamed", "put back", "swapped", "copied and renamed", "copied and swapped", "reset to one object"],
 )
 async def test_unknown_fields_move_with_their_object(handler, expected):
     async with running(LWWMap[Offer], handler) as kit:
