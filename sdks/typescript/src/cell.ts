@@ -16,6 +16,7 @@ import { encodePayload } from './payloads.js'
 import type { Progress } from './progress.js'
 import { own, Unreadable } from './releases.js'
 import { isExcluded } from './retry.js'
+import { hasSharedObject, SHARED_WARNING } from './shared-objects.js'
 import { Replicated } from './states.js'
 import { StatusError } from './status-error.js'
 import { statusItem } from './streaming-call.js'
@@ -196,6 +197,13 @@ export class Cell {
     state.unshare()
   }
 
+  #warnOfSharing(state: Opaque<unknown>, turn: Turn): void {
+    if (!this.openStreams.size && !state.hasSkippedObject()) return
+    const { system, parent, name } = this.actor
+    const holder = JSON.stringify([system, parent, name])
+    if (hasSharedObject(holder, [state.value, state.tags])) warnOnce(SHARED_WARNING, turn.logFields)
+  }
+
   /** Undoes changes made after a turn had ended, for example by the rest of a rejected `Promise.all`. */
   #undoStray(state: Replicated): void {
     state.rollBack()
@@ -218,6 +226,7 @@ export class Cell {
       if (left || state instanceof Replicated) state.commit() // also forgets the objects that the handler has read
       this.#mayShare = !deletesInstance
       if (state instanceof Opaque) this.#unshare(state)
+      if (state instanceof Opaque && left) this.#warnOfSharing(state, task.context)
       if (operations.length && this.hosted) warnOfInitWrite(this.actor.system, this.hosted, task.action)
     } catch (reason) {
       this.#fail(task, reason)

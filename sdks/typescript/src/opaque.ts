@@ -107,6 +107,11 @@ export abstract class Opaque<T> {
     if (this.#unknown && this.#owned.hasFoundNew) this.#isLoaded = false
   }
 
+  /** For the host: whether `unshare` has skipped an object, such as one with getters. */
+  hasSkippedObject(): boolean {
+    return this.#owned.hasSkipped
+  }
+
   /** For `TestActor`: keeps the objects that a test has put into `value`, because it may inspect them later. */
   adopt(): void {
     this.#owned.adopt(this.value)

@@ -9,6 +9,8 @@ import type { JsonObject } from './releases.js'
 export class OwnedObjects {
   /** Whether the last pass found an object that was new or had two places. */
   hasFoundNew = false
+  /** Whether the last pass found an object that it could not copy. */
+  hasSkipped = false
   /** The last pass that found each object of the state. */
   readonly #marks = new Map<object, { pass: number }>()
   #foundCount = 0
@@ -18,6 +20,7 @@ export class OwnedObjects {
   unshare<T>(value: T): T {
     this.#pass += 1
     this.hasFoundNew = false
+    this.hasSkipped = false
     this.#foundCount = 0
     const owned = isContainer(value) ? (this.#visit(value) as T) : value
     if (this.#marks.size > this.#foundCount) {
@@ -40,7 +43,10 @@ export class OwnedObjects {
       mark.pass = this.#pass
     } else {
       this.hasFoundNew = true
-      if (!canCopy(found)) return found
+      if (!canCopy(found)) {
+        this.hasSkipped = true
+        return found
+      }
       value = shallowCopy(found) as JsonObject
       this.#marks.set(value, { pass: this.#pass })
     }

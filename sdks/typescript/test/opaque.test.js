@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { actor, opaque } from 'crdtmesh'
+import { actor, opaque, setLogger } from 'crdtmesh'
 import { codeNamesOf } from '../dist/code-names.js'
 import { decodePayload, encodePayload } from '../dist/payloads.js'
 import { refuseUnknown, Shape } from '../dist/shapes.js'
@@ -380,4 +380,22 @@ test('a rollback undoes an edit of stored bytes', () => {
   state.rollBack()
   state.begin()
   assert.deepEqual([...state.value], [1])
+})
+
+test('a host warns if two actors hold a constant beside a getter', async (t) => {
+  const warnings = []
+  setLogger({ warn: (_, message) => warnings.push(message) })
+  t.after(() => setLogger())
+  const State = opaque(() => ({
+    plans: [],
+    get latest() {
+      return this.plans.at(-1)
+    },
+  }))
+  const free = {}
+  const handlers = { add: ({ value }) => value.plans.push(free) }
+  await new TestActor('shop', actor('ada', State, handlers)).call('add')
+  assert.deepEqual(warnings, [])
+  await new TestActor('shop', actor('bob', State, handlers)).call('add')
+  assert.match(warnings.join(), /an object has two places/)
 })
