@@ -16,6 +16,7 @@ from google.protobuf.message import DecodeError, Message
 from google.protobuf.message_factory import GetMessageClass
 
 from crdtmesh.common.sqlite_values import quoted
+from crdtmesh.edge.contracts.unknown_names import has_enums, unknown_names
 from crdtmesh.edge.views.cells import TIME_COLUMN, add_collations, cell_of, column_type, row_key
 from crdtmesh.wire import payloads
 
@@ -134,6 +135,14 @@ def _renamed_field(kind: Descriptor, document: Any) -> str:
     return f"{kind.full_name} declares {', '.join(absent):.100}, but the stored state has {', '.join(unknown):.100}"
 
 
+def _unknown_enum_name(kind: Descriptor, document: Any) -> str:
+    """Describes an enum name in a JSON state that the contract lacks, and that parsing drops, or returns ""."""
+    for name in unknown_names(kind, document) if has_enums(kind) else ():
+        if name.enum is not None:
+            return f"{name.enum.full_name} lacks {name.value!r:.64}, which the stored state has in {name.path:.100}"
+    return ""
+
+
 class Table:
     """A projection's table in a database. Its columns are the state's fields, `created_at` and `updated_at`.
 
@@ -141,7 +150,7 @@ class Table:
 
     Attributes:
         unreadable: by row id, why a state could not be converted.
-        outdated: by row id, which fields of a JSON state seem to have been renamed since it was stored.
+        outdated: by row id, which fields of a JSON state seem to have been renamed, or which enum name is unknown.
 
     Raises:
         sqlite3.Error: the table cannot be created.
@@ -200,8 +209,10 @@ class Table:
             reason = f"is not a {self._kind.full_name}: {error!s:.200}"
             self.unreadable[row_id] = f"{self._describe(type_url, data)} {reason}"
             return
-        if payloads.is_json(type_url) and (renamed := _renamed_field(self._kind, payloads.decode(type_url, data))):
-            self.outdated[row_id] = sys.intern(renamed)
+        if payloads.is_json(type_url):
+            document = payloads.decode(type_url, data)
+            if misread := _renamed_field(self._kind, document) or _unknown_enum_name(self._kind, document):
+                self.outdated[row_id] = sys.intern(misread)
         extra = {"id": serial, "created_at": _timestamp(times_ms[0]), "updated_at": _timestamp(times_ms[1])}
         self._database.execute(self._put, (serial, *cells, *map(extra.get, self._extra)))
         # A row whose write did not take effect may have had this serial number.

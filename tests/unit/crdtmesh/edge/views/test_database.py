@@ -178,6 +178,13 @@ def test_renamed_field_is_reported_but_a_private_field_is_not(ask, state, count)
     assert count == len(ask.database.problems())
 
 
+def test_enum_name_that_the_contract_lacks_is_reported(ask, files):
+    field = next(each for each in files.pool.FindMessageTypeByName("depot.Item").fields if each.enum_type)
+    store(ask, FULL | {field.name: "RECALLED"})
+    ((_, problem),) = ask.database.problems()
+    assert "lacks 'RECALLED'" in problem
+
+
 @pytest.mark.parametrize(
     ("query", "reason"),
     [
