@@ -16,6 +16,7 @@ from contextlib import aclosing, suppress
 from typing import TYPE_CHECKING, Any, Final
 
 from crdtmesh.common.call_metadata import FOLD_METADATA, FORCE_METADATA, INEXACT_BASE, REBUILD_ACTION, UPCAST_ACTION
+from crdtmesh.sdk.actors.advice import warn_once
 from crdtmesh.sdk.actors.applies import Appliers, Emitted, fold
 from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.evolution import UpcastFailed
@@ -42,6 +43,7 @@ class _Replay:
         count: the number of events applied.
         loss: describes a state change that no event records, so that `state` lacks it; empty if there is none.
         has_history: False if the actor has never had an event.
+        has_base: False if the replay started from this release's initial state.
     """
 
     def __init__(self, user: object, kind: OpaqueType, initial: tuple[str, bytes], appliers: Appliers) -> None:
@@ -54,6 +56,7 @@ class _Replay:
         self.count = 0
         self.loss = ""
         self.has_history = False
+        self.has_base = False
 
     async def run(self, ctx: Context[Any], up_to: int) -> None:
         """Applies the events up to a sequence number, or all events if it is 0."""
@@ -80,6 +83,7 @@ class _Replay:
             self.loss = f"the state before event {base.place + 1} is not known exactly"
         if type_url := type_url.removeprefix(INEXACT_BASE):
             self._load((type_url, base.state.value), current)
+            self.has_base = True
 
     def _apply(self, event: actors_pb2.HistoryEvent) -> None:
         if event.name:
@@ -115,6 +119,11 @@ def folding_methods(
             return replay.count
         if replay.loss and FORCE_METADATA not in ctx.metadata:
             raise RebuildRefused(f"{replay.loss}, so a rebuild may lose data; --force rebuilds from the events anyway")
+        if not replay.has_base:
+            warn_once(
+                f"a rebuild has changed a {kind.name}, starting from this release's initial state; if the actor began "
+                "with other defaults or another initial=, restore these and rebuild again"
+            )
         ctx.state = replay.state
         ctx.journal.is_rebuilt = True
         return replay.count

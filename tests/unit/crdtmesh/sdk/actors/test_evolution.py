@@ -10,6 +10,7 @@ from google.protobuf import any_pb2, duration_pb2
 from crdtmesh.common.call_metadata import EVENT_METADATA, FOLD_METADATA, FORCE_METADATA, UPCAST_ACTION
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.sdk import ActorRef, Context, DefinitionError, System, action, applies, evolves, follows
+from crdtmesh.sdk.actors.advice import warn_once
 from crdtmesh.sdk.actors.applies import Journal
 from crdtmesh.sdk.actors.evolution import EventReader, UpcastFailed
 from crdtmesh.sdk.actors.folding import FOLD_ACTION, REBUILD_ACTION, RebuildRefused
@@ -184,3 +185,12 @@ async def test_kit_runs_projections_before_the_call_returns():
 async def test_kit_fails_the_test_if_a_projection_fails():
     with pytest.raises(ProjectionFailed, match="negative"):
         await ActorTestKit(system).actor(Account, "ann").deposit(-5)
+
+
+@pytest.mark.parametrize(
+    ("cents", "base", "warns"), [(5, None, True), (77, None, False), (5, (0, *payloads.encode({"cents": 1})), False)]
+)
+async def test_rebuild_warns_if_it_changes_a_state_without_a_base_snapshot(cents, base, warns, caplog):
+    warn_once.cache_clear()
+    await run(REBUILD_ACTION, page(("Deposit", {"cents": cents}), base=base))
+    assert warns == ("initial state" in caplog.text)
