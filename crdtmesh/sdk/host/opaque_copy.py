@@ -79,6 +79,11 @@ class OpaqueCopy:
         """
         return self._current().value, dict(self._kept_tags)
 
+    @property
+    def has_unknown_fields(self) -> bool:
+        """Whether the state that the running turn has read has fields that its class does not declare."""
+        return self._loaded is not None and bool(self._loaded.unknown.paths)
+
     def _current(self) -> LoadedState:
         if self._loaded is None:
             self._loaded = self._type.read(*self._stored)

@@ -5,8 +5,9 @@ from __future__ import annotations
 import asyncio
 from typing import Any, Final
 
-from crdtmesh.common.call_metadata import EXISTING_METADATA, INIT_ACTIONS, JOB_ANSWERS_METADATA
+from crdtmesh.common.call_metadata import EVENT_METADATA, EXISTING_METADATA, INIT_ACTIONS, JOB_ANSWERS_METADATA
 from crdtmesh.crdts.errors import CrdtError, InsufficientRights
+from crdtmesh.sdk.actors.advice import warn_once
 from crdtmesh.sdk.actors.binding import ArgumentUnreadable, BindingError
 from crdtmesh.sdk.actors.call_options import needs_newer_node
 from crdtmesh.sdk.actors.context import Context
@@ -180,6 +181,8 @@ def _effects(record: ActorRecord, turn: int, context: Context[Any]) -> pb.TurnEf
         return None
     if opaque is not None and opaque.is_rewrite:
         effects.is_rewrite = True
+    elif opaque is not None and opaque.has_unknown_fields:
+        _warn_of_stale_fields(record.spec.name, context)
     for event in () if journal is None else journal.emitted:
         message = effects.events.add(name=event.name).value
         message.type_url, message.value = event.type_url, event.payload
@@ -187,6 +190,20 @@ def _effects(record: ActorRecord, turn: int, context: Context[Any]) -> pb.TurnEf
         beginning = effects.beginning
         beginning.place, beginning.state.type_url, beginning.state.value = journal.beginning
     return effects
+
+
+def _warn_of_stale_fields(actor: str, context: Context[Any]) -> None:
+    """Warns if a turn has applied events, which another release may also apply to the fields that this one lacks."""
+    if context.journal is not None and context.journal.beginning is not None:
+        warn_once(
+            f"{actor}: expired events were folded without the fields that only another release declares; a later "
+            "rebuild loses what they added to these fields, so lengthen history= until that release runs again"
+        )
+    if f"{EVENT_METADATA}.place" in context.metadata:
+        warn_once(
+            f"{actor}: events do not update the fields that only another release declares, and a row of a view gets "
+            "those of the previous row; rebuild the projection now if it has views, and when that release runs again"
+        )
 
 
 def _encode(state: LiveState | None, result: Any, effects: pb.TurnEffects | None) -> tuple[str, bytes, bytes]:

@@ -14,9 +14,12 @@ from crdtmesh.sdk.actors.advice import warn_once
 from crdtmesh.sdk.actors.applies import Journal
 from crdtmesh.sdk.actors.evolution import EventReader, UpcastFailed
 from crdtmesh.sdk.actors.folding import FOLD_ACTION, REBUILD_ACTION, RebuildRefused
+from crdtmesh.sdk.host.actor_records import ActorRecord
+from crdtmesh.sdk.host.turn_results import _effects
 from crdtmesh.testing import ActorTestKit, ProjectionFailed
 from crdtmesh.wire import payloads
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
+from crdtmesh.wire.gen.spawn.actors.actor_pb2 import ActorState
 
 
 @dataclass
@@ -194,3 +197,21 @@ async def test_rebuild_warns_if_it_changes_a_state_without_a_base_snapshot(cents
     warn_once.cache_clear()
     await run(REBUILD_ACTION, page(("Deposit", {"cents": cents}), base=base))
     assert warns == ("initial state" in caplog.text)
+
+
+@pytest.mark.parametrize("unknown", [{}, {"note": "of ann"}])
+@pytest.mark.parametrize("is_fold", [True, False])
+def test_fold_and_projection_warn_if_the_state_has_fields_of_another_release(unknown, is_fold, caplog):
+    warn_once.cache_clear()
+    record = ActorRecord(system.actors["account"], ActorRef("bank", "ann"), Account())
+    type_url, data = payloads.encode({"cents": 1} | unknown)
+    record.opaque.load(ActorState(state={"type_url": type_url, "value": data}))
+    context = Context(record.opaque.begin()[0])
+    if is_fold:
+        context.journal = record.journal()
+        context.journal.beginning = 1, type_url, data
+    else:
+        context.metadata = {f"{EVENT_METADATA}.place": "1"}
+        context.state = Booking(2)
+    _effects(record, 1, context)
+    assert bool(unknown) == (("lengthen history=" if is_fold else "rebuild the projection") in caplog.text)
