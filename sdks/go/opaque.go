@@ -176,6 +176,15 @@ func (o *Opaque[T]) left() (*wire.ActorState, error) {
 	return state, nil
 }
 
+// warnOfStaleFields warns if a turn has applied a history event to a state with fields of another release.
+func (o *Opaque[T]) warnOfStaleFields(turn *Turn) {
+	if o.before == nil || turn.metadata["crdtmesh.event.place"] == "" || o.before.firstUnknown() == "" {
+		return
+	}
+	warnOnce(turn.self.name.name + ": events do not update the fields that only another release declares, and a row of a view gets " +
+		"those of the previous row; rebuild the projection now if it has views, and when that release runs again")
+}
+
 func (o *Opaque[T]) commit() {
 	o.tags = maps.Clone(o.Tags)
 	if o.nextText == nil {
@@ -194,6 +203,7 @@ func (o *Opaque[T]) rollBack() { o.isUnloaded, o.nextText = true, nil }
 
 // opaqueState has the methods that the host needs for an Opaque, in addition to those of State.
 type opaqueState interface {
+	warnOfStaleFields(turn *Turn)
 	loadOpaque(state *wire.ActorState)
 	addUpcasters(upcasters []Upcaster)
 	begin() error
