@@ -219,6 +219,7 @@ export class Cell {
       const { workflow, kept, deletesInstance } = task.context
       // After a deletion, the node sends the full state.
       const left = state instanceof Opaque && !deletesInstance ? state.left() : undefined
+      if (left && state instanceof Opaque) warnOfStaleFields(state, task.context)
       this.answers.add(task.turn, encodePayload(result), operations, left, workflow, { ...kept, deletesInstance })
       this.#succeededTurn = task.turn
       this.#isDeleted = deletesInstance
@@ -257,6 +258,16 @@ export class Cell {
 function hasUnknownOutcome(reason: unknown): boolean {
   if (reason instanceof AggregateError) return reason.errors.some(hasUnknownOutcome)
   return reason instanceof MeshError && reason.outcome === 'unknown'
+}
+
+/** Warns if a turn has applied a history event to a state with fields of another release. */
+function warnOfStaleFields(state: Opaque<unknown>, turn: Turn): void {
+  if (!state.hasUnknownFields() || !turn.metadata['crdtmesh.event.place']) return
+  warnOnce(
+    'events do not update the fields that only another release declares, and a row of a view gets ' +
+      'those of the previous row; rebuild the projection now if it has views, and when that release runs again',
+    turn.logFields,
+  )
 }
 
 function warnOfLostEdit(state: Replicated, turn: Turn): void {

@@ -184,6 +184,11 @@ export abstract class Opaque<T> {
     return declared
   }
 
+  /** Whether the stored state has fields that only another release declares. */
+  hasUnknownFields(): boolean {
+    return this.#unknown !== undefined
+  }
+
   /** Returns the state and tags to send to the node, or `undefined` if the turn changed neither. */
   left(): ActorState | undefined {
     this.#unknown?.endTurn()

@@ -40,3 +40,22 @@ test('a turn after a deletion is given back until the node sends a state', () =>
   }
   assert.deepEqual(seen, ['ran', 'given back', 'given back', 'ran'])
 })
+
+test('a projection warns if its state has fields of another release', (t) => {
+  const warn = t.mock.method(process, 'emitWarning', () => {})
+  const rename = (state) => {
+    state.value.sku += 'b'
+  }
+  const Old = opaque(() => ({ sku: '' }))
+  const Newer = opaque(() => ({ sku: '', note: 'a' }))
+  const context = { metadata: { 'crdtmesh.event.place': '1' } }
+  const add = t.mock.fn()
+  const counts = [Newer, Old].map((State) => {
+    const cell = new Cell({ system: 'shop', name: 'rows', parent: '' }, actor('rows', State, { rename }), { add })
+    const [, , , stored = { tags: {} }] = add.mock.calls.at(-1)?.arguments ?? []
+    cell.add({ update: { case: 'opaque', value: stored } })
+    cell.add({ turn: 1n, action: 'rename', typeUrl: '', payload: Buffer.from(''), context, onEnd() {} })
+    return warn.mock.callCount()
+  })
+  assert.deepEqual(counts, [0, 1])
+})
