@@ -166,7 +166,13 @@ async def _rebuild_projection(client: Client, ref: ActorRef, *, force: bool, tim
 
 async def _stuck(client: Client, ref: ActorRef) -> str:
     """Returns why a projection does not get past an event, or an empty string."""
-    for call in await client.kept_calls():
+    from crdtmesh.sdk.client.kept_calls import list_page, read_call
+    from crdtmesh.wire.gen.crdtmesh.v1.kept_calls_pb2 import ListKeptCallsRequest
+
+    # The node filters, because other work could fill the page.
+    request = ListKeptCallsRequest(kind="event", phase="waiting", actor=f"{ref.system}/{ref.name}")
+    page = await list_page(client.unary, request, None)
+    for call in map(read_call, page.calls):
         if (call.kind, call.phase, call.system, call.actor) == ("event", "waiting", ref.system, ref.name):
             return f"{call.reason}. It continues when the handler is fixed, or after crdtmesh calls drop {call.id}"
     return ""

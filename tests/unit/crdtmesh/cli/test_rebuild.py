@@ -10,7 +10,8 @@ from crdtmesh.cli.actors import rebuild
 from crdtmesh.cli.node import status
 from crdtmesh.cli.support import client as support
 from crdtmesh.cli.support import progress
-from crdtmesh.sdk import ActorRef, InvalidRequest, Refused, SourceLag
+from crdtmesh.sdk import ActorRef, Client, InvalidRequest, Refused, SourceLag
+from crdtmesh.wire.gen.crdtmesh.v1.kept_calls_pb2 import KeptCall, ListKeptCallsResponse
 
 
 @pytest.mark.parametrize(("options", "expected_s"), [((), 3_600), (("--timeout", "10"), 10)])
@@ -88,3 +89,16 @@ def test_rebuild_of_a_template_skips_an_instance_that_was_deleted_meanwhile(monk
 
     assert (["ann", "deleted", "eve"] if has_older_member else ["ann", "eve"]) == rebuilt
     assert f"rebuilt {len(rebuilt)} actors from {len(rebuilt)} events\n" == result.output
+
+
+async def test_stuck_rebuild_is_reported_beside_a_full_page_of_dead_letters(monkeypatch):
+    rows = [KeptCall(kind="call", phase="given up")] * 1_000
+    rows.append(KeptCall(kind="event", phase="waiting", actor={"system": "shop", "name": "sales"}, reason="no price"))
+
+    async def unary(_method, request, _timeout):
+        return ListKeptCallsResponse(calls=[row for row in rows if request.kind in ("", row.kind)][:1_000])
+
+    client = Client("unused:1")
+    monkeypatch.setattr(client, "unary", unary)
+
+    assert "no price" in await rebuild._stuck(client, ActorRef("shop", "sales"))
