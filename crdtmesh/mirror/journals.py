@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import base64
+from collections import Counter
 from collections.abc import Awaitable, Callable, Coroutine
 from datetime import UTC, datetime
 from typing import Any, Final
@@ -15,7 +16,7 @@ from typing import Any, Final
 from crdtmesh.common.entry_keys import split_entry_key
 from crdtmesh.crdts.errors import CrdtError
 from crdtmesh.sdk.client.client import Client
-from crdtmesh.sdk.client.kept_calls import KeptCall
+from crdtmesh.sdk.client.kept_calls import KeptCall, KeptCalls, kept_calls_of
 from crdtmesh.sdk.entries.history import history_pages
 from crdtmesh.sdk.entries.json_values import payload_json, shown
 from crdtmesh.sdk.entries.tables import CALLS, EVENTS, Tables
@@ -37,6 +38,14 @@ _YEAR_9999_MS: Final = 253_402_300_799_000
 CALLS_MAX: Final = 10_000
 """The most calls that a node lists in one response."""
 
+# A node lists at most this many durable messages, and as many timers and stuck events. Its total omits the others.
+_KIND_ROWS_MAX: Final = 1_000
+
+_CALLS_TRUNCATED: Final = (
+    "the table calls may lack rows, because the cluster has more work than a node lists at once; count the work with "
+    "crdtmesh status, or list one actor's with crdtmesh calls --actor"
+)
+
 
 class Journals:
     """Keeps the tables of events and calls up to date.
@@ -48,6 +57,7 @@ class Journals:
 
     Attributes:
         is_patient: if True, an unavailable node causes a retry instead of an error.
+        warnings: for readers of the table of calls.
     """
 
     def __init__(
@@ -60,6 +70,7 @@ class Journals:
         lock: Callable[[], Awaitable[None]],
     ) -> None:
         self.is_patient = False
+        self.warnings: list[str] = []
         self._client = client
         self._system = system
         self._tables = tables
@@ -102,12 +113,14 @@ class Journals:
         if CALLS not in self._tables.journals:
             return
         try:
-            found = await self._client.kept_calls(limit=CALLS_MAX)
+            found = await kept_calls_of(self._client.unary, CALLS_MAX, None)
         except AWAY:
             if not self.is_patient:
                 raise
             return
-        calls = [_call_row(call) for call in found if call.system == self._system]
+        # Further pages are not read, because each makes the node decode all earlier rows in one step.
+        self.warnings = [_CALLS_TRUNCATED] if _may_be_truncated(found) else []
+        calls = [_call_row(call) for call in found.calls if call.system == self._system]
         if calls != self._calls:
             await self._lock()
             self._calls = calls
@@ -153,6 +166,13 @@ class Journals:
                 self._tables.add(EVENTS, [_event_row(name, template, event) for event in page.events])
                 self._places[key] = life, page.events[-1].place
         return None
+
+
+def _may_be_truncated(listed: KeptCalls) -> bool:
+    if len(listed.calls) < listed.total:
+        return True
+    pending = Counter(call.kind for call in listed.calls if call.phase != "given up")
+    return max(pending["message"], pending["timer"] + pending["event"]) >= _KIND_ROWS_MAX
 
 
 def _call_row(call: KeptCall) -> tuple[Any, ...]:

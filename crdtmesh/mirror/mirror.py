@@ -145,6 +145,11 @@ class Mirror:
             self._outages += 1
             await asyncio.sleep(PAUSE_S)
 
+    @property
+    def call_warnings(self) -> list[str]:
+        """Warnings for readers of the table of calls."""
+        return self._journals.warnings
+
     async def select(self, names: Collection[str]) -> None:
         """Limits the copy to the entries that the tables with these names need. The other tables may stay empty.
 

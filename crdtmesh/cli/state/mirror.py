@@ -67,7 +67,8 @@ async def command(  # noqa: PLR0913 - one for each option
 
     def notify() -> None:
         nonlocal notified
-        for warning in (each for table in found.tables.all for each in table.warnings() if each not in warned):
+        table_warnings = [each for table in found.tables.all for each in table.warnings()]
+        for warning in (each for each in (*table_warnings, *found.call_warnings) if each not in warned):
             warned.add(warning)
             echo(f"warning: {visible(warning)}", err=True)
         if len(found.outdated) != notified:

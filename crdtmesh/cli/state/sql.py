@@ -79,7 +79,7 @@ async def command(client: Client, *, output: str, prefix: str, query: str, numer
         try:
             text, warnings = prepare(found.tables, query, "--numeric-decimals")
             head, batches = await _run(database, text, read)
-            for warning in warnings:
+            for warning in (*warnings, *found.call_warnings):
                 echo(f"warning: {visible(warning)}", err=True)
             head = list(map(without_annotations, head))
             counts = found.outdated.counts().items()

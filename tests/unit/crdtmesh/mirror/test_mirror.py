@@ -7,14 +7,20 @@ from contextlib import closing, suppress
 from types import SimpleNamespace
 
 import pytest
+from click.testing import CliRunner
 
+from crdtmesh.cli.state import mirror as mirror_cli
+from crdtmesh.cli.state import sql
 from crdtmesh.cli.state.mirror import mirror_of
+from crdtmesh.cli.support import client as support
 from crdtmesh.common.entry_keys import entry_key
 from crdtmesh.mirror import mirror
+from crdtmesh.runtime.durable.call_list import MESSAGES_LISTED_MAX, REPORTED_ROWS_MAX
 from crdtmesh.sdk.entries.tables import Tables
 from crdtmesh.sdk.errors import LimitReached, NotConnected
 from crdtmesh.wire import payloads
 from crdtmesh.wire.gen.crdtmesh.v1.actors_pb2 import ActorInfo
+from crdtmesh.wire.gen.crdtmesh.v1.kept_calls_pb2 import ListKeptCallsResponse
 from tests.waits import HANG_S
 
 
@@ -209,3 +215,36 @@ async def test_selection_copies_only_the_entries_of_its_tables(names, count):
         await made.select(names)
         await made.fill()
     assert count == made.entries
+
+
+@pytest.mark.parametrize(
+    ("kind", "listed", "unlisted", "is_truncated"),
+    [
+        ("call", 1_000, 0, False),
+        ("call", 2, 1, True),
+        ("message", MESSAGES_LISTED_MAX - 1, 0, False),
+        ("message", MESSAGES_LISTED_MAX, 0, True),
+        ("timer", REPORTED_ROWS_MAX, 0, True),
+    ],
+)
+def test_commands_warn_of_a_truncated_table_of_calls(monkeypatch, tmp_path, kind, listed, unlisted, is_truncated):
+    class BusyNode(Node):
+        async def unary(self, method, *_):
+            if method == "Actors.KeptCalls":
+                return ListKeptCallsResponse(calls=[{"kind": kind}] * listed, count=listed + unlisted)
+            return await super().unary()
+
+        async def watch(self, *_, **__):
+            yield SimpleNamespace(kind="complete")
+            await asyncio.Event().wait()
+
+    async def call(function, _address, _timeout_s, output, arguments):
+        await function(BusyNode([], []), output=output, **arguments)
+
+    monkeypatch.setattr(support, "_call", call)
+    commands = {sql.command: ["select count(*) from calls"], mirror_cli.command: [str(tmp_path / "db"), "--calls"]}
+    for command, arguments in commands.items():
+        result = CliRunner().invoke(command, ["shop/", *arguments, "--endpoint", "unused:1"])
+
+        assert 0 == result.exit_code
+        assert is_truncated == ("may lack rows" in result.stderr)
