@@ -204,6 +204,7 @@ class TurnEffects(NamedTuple):
         beginning: the actor's state after an earlier event of its history. It replaces the events up to that event.
         deletes_instance: the turn deletes its instance, and `state` is ignored (`turns.deletions`).
         is_rewrite: `state` is the unchanged state in the host's format, so it creates no event and no row.
+        handler_state: the bytes of `state` before the host put back fields of other releases; None if it put back none.
     """
 
     operations: Sequence[Operation] | InvalidOperation = ()
@@ -214,6 +215,7 @@ class TurnEffects(NamedTuple):
     beginning: BaseSnapshot | None = None
     is_rewrite: bool = False
     deletes_instance: bool = False
+    handler_state: bytes | None = None
 
 
 Operations: TypeAlias = Sequence[Operation] | InvalidOperation | TurnEffects

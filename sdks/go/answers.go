@@ -31,6 +31,8 @@ type finished struct {
 	keeps     bool // the broadcast is durable
 	answers   string
 	deletes   bool // the turn deletes its instance
+
+	handlerState []byte // state, without the fields of other releases
 }
 
 // answers queues the results of finished turns until they are sent to the node.
@@ -46,7 +48,7 @@ type answers struct {
 
 // add queues an answer.
 func (a *answers) add(done finished) error {
-	size := len(done.payload) + len(done.mutations) + proto.Size(done.state) + proto.Size(done.workflow)
+	size := len(done.payload) + len(done.mutations) + len(done.handlerState) + proto.Size(done.state) + proto.Size(done.workflow)
 	if size > answerSizeMax {
 		return fmt.Errorf("an answer of %d bytes exceeds %d; return less at a time", size, answerSizeMax)
 	}
@@ -60,7 +62,7 @@ func (a *answers) add(done finished) error {
 	if done.state != nil || done.workflow != nil || done.deletes {
 		batch.Effects = append(batch.Effects, &wire.TurnEffects{
 			Turn: done.turn, State: done.state, Workflow: done.workflow, KeepsBroadcast: done.keeps, Answers: done.answers,
-			DeletesInstance: done.deletes,
+			DeletesInstance: done.deletes, HandlerState: done.handlerState,
 		})
 	}
 	batch.Bindings = append(batch.Bindings, a.names.take()...)

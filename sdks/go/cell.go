@@ -233,7 +233,7 @@ func (c *cell) do(next *task, handle *handler) error {
 		if done.state, err = opaque.left(); err != nil {
 			return err
 		}
-		opaque.warnOfStaleFields(&next.context.Turn)
+		done.handlerState = opaque.handlerState()
 	}
 	next.context.progress.end()
 	if err := c.turns.answers.add(done); err != nil {

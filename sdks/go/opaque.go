@@ -176,13 +176,22 @@ func (o *Opaque[T]) left() (*wire.ActorState, error) {
 	return state, nil
 }
 
-// warnOfStaleFields warns if a turn has applied a history event to a state with fields of another release.
-func (o *Opaque[T]) warnOfStaleFields(turn *Turn) {
-	if o.before == nil || turn.metadata["crdtmesh.event.place"] == "" || o.before.firstUnknown() == "" {
-		return
+// The limit for a projection with views. A second copy of a larger state might not fit into an answer.
+const viewStateSizeMax = 1 << 20
+
+// handlerState returns the changed state as the handler left it, or nil if left has put back no unknown fields.
+func (o *Opaque[T]) handlerState() []byte {
+	if o.nextText == nil || o.before == nil || o.before.firstUnknown() == "" {
+		return nil
 	}
-	warnOnce(turn.self.name.name + ": events do not update the fields that only another release declares, and a row of a view gets " +
-		"those of the previous row; rebuild the projection now if it has views, and when that release runs again")
+	if len(o.nextKnown) > viewStateSizeMax {
+		return nil
+	}
+	var names []splice // a view finds its columns by the stored spellings
+	for _, each := range recordsIn(o.Value, o.nextKnown, nil).descendants() {
+		names = append(names, o.spelt.splices(each)...)
+	}
+	return wrap(spliced(o.nextKnown, names))
 }
 
 func (o *Opaque[T]) commit() {
@@ -203,7 +212,7 @@ func (o *Opaque[T]) rollBack() { o.isUnloaded, o.nextText = true, nil }
 
 // opaqueState has the methods that the host needs for an Opaque, in addition to those of State.
 type opaqueState interface {
-	warnOfStaleFields(turn *Turn)
+	handlerState() []byte
 	loadOpaque(state *wire.ActorState)
 	addUpcasters(upcasters []Upcaster)
 	begin() error

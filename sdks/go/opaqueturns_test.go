@@ -78,18 +78,19 @@ func TestUnknownFieldsSurviveBuiltInReadsBeforeAnEdit(t *testing.T) {
 	}
 }
 
-func TestProjectionWarnsIfItsStateHasUnknownFields(t *testing.T) {
-	for stored, expected := range map[string]int32{`{"Sku":"a"}`: 0, `{"Sku":"a","note":"b"}`: 1} {
+func TestHandlerStateLacksUnknownFields(t *testing.T) {
+	for stored, expected := range map[string][]byte{`{"Sku":"a"}`: nil, `{"sku":"a","note":"b"}`: wrap([]byte(`{"sku":"c"}`))} {
 		state := Own[struct{ Sku string }]()
 		state.loadOpaque(&wire.ActorState{State: &anypb.Any{TypeUrl: jsonType, Value: wrap([]byte(stored))}})
 		if err := state.begin(); err != nil {
 			t.Fatal(err)
 		}
-		warned.Clear()
-		before := warnedCount.Load()
-		state.warnOfStaleFields(&Turn{metadata: map[string]string{"crdtmesh.event.place": "1"}})
-		if found := warnedCount.Load() - before; expected != found {
-			t.Errorf("%s: expected %d warnings, got %d", stored, expected, found)
+		state.Value.Sku = "c"
+		if _, err := state.left(); err != nil {
+			t.Fatal(err)
+		}
+		if found := state.handlerState(); string(expected) != string(found) {
+			t.Errorf("%s: expected %q, got %q", stored, expected, found)
 		}
 	}
 }

@@ -495,6 +495,7 @@ def _with_effects(
         beginning=_beginning(effects.beginning) if effects.HasField("beginning") else None,
         is_rewrite=effects.is_rewrite,
         deletes_instance=effects.deletes_instance,
+        handler_state=effects.handler_state if effects.HasField("handler_state") else None,
     )
 
 

@@ -27,7 +27,7 @@ from crdtmesh.runtime.state.history.recording import (
     plain_event,
     recorded,
 )
-from crdtmesh.runtime.state.history.rows import RowLog, upserted
+from crdtmesh.runtime.state.history.rows import RowLog, find_row, next_row_id, upserted
 from crdtmesh.runtime.state.linearizable_registers import is_nothing
 from crdtmesh.runtime.state.opaque_state import OpaqueState
 from crdtmesh.runtime.state.state_lineage import WRITES_MAX, Lineage
@@ -159,7 +159,11 @@ def _metadata_json(turn: Turn, state: OpaqueState) -> str:
 
 
 def record_row(
-    kernel: Kernel, activation: Activation, lineage: Lineage, states: tuple[OpaqueState, OpaqueState]
+    kernel: Kernel,
+    activation: Activation,
+    lineage: Lineage,
+    states: tuple[OpaqueState, OpaqueState],
+    handler_state: bytes | None,
 ) -> Lineage:
     """Adds a projection's new state as a row of its view table. New rows are embedded in the state (`Lineage`).
 
@@ -181,7 +185,13 @@ def record_row(
         log = RowLog(epoch, table.key_field, 0, before[:2] != definition.initial[:2])
     elif log.key_field != table.key_field:
         log = log._replace(is_partial=True)
-    log = upserted(kernel.replica, key, log, table, (after.type_url, after.data), history_time_ms(kernel))
+    value = after.type_url, after.data
+    if handler_state is not None:
+        # The host has copied unknown fields from the previous state. They belong to this row only if it is that state.
+        row = find_row(kernel.replica, key, log, next_row_id(log, table, value))
+        if row is None or row.data != before.data:
+            value = after.type_url, handler_state
+    log = upserted(kernel.replica, key, log, table, value, history_time_ms(kernel))
     confirmed = 0 if activation.rows is None else activation.rows.confirmed
     waiting = [len(row.data) for row in log.pending if row.revision > confirmed]
     if len(waiting) > 1 and sum(waiting) + len(after.data) + _RESERVED_BYTES > VALUE_SIZE_BYTES_MAX:

@@ -227,7 +227,7 @@ class Results:
                 and effects.state is not None
                 and effects.state.type_url
             ):
-                lineage = record_row(self._kernel, activation, lineage, (before, after))
+                lineage = record_row(self._kernel, activation, lineage, (before, after), effects.handler_state)
             if losers:
                 superseded_key = key._replace(type_name=opaque.SIBLINGS_TYPE)
                 put = [opaque.save_sibling(*loser) for loser in reversed(losers)]

@@ -84,6 +84,11 @@ class OpaqueCopy:
         """Whether the state that the running turn has read has fields that its class does not declare."""
         return self._loaded is not None and bool(self._loaded.unknown.paths)
 
+    @property
+    def handler_state(self) -> bytes:
+        """The state of the last `change` as the handler left it, before unknown fields were put back."""
+        return self._sent[1]
+
     def _current(self) -> LoadedState:
         if self._loaded is None:
             self._loaded = self._type.read(*self._stored)

@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 from typing import Any, Final
 
+from google.protobuf.message import Message
+
 from crdtmesh.common.call_metadata import EVENT_METADATA, EXISTING_METADATA, INIT_ACTIONS, JOB_ANSWERS_METADATA
 from crdtmesh.crdts.errors import CrdtError, InsufficientRights
 from crdtmesh.sdk.actors.advice import warn_once
@@ -27,9 +29,13 @@ from crdtmesh.sdk.host.turn_logs import TURN_OBSERVER, FailureLog
 from crdtmesh.sdk.live.base import LiveState
 from crdtmesh.wire import payloads, values
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2 as pb
+from crdtmesh.wire.new_fields import has_unknown_fields
 
 CALLER_LEFT: Final = "the caller stopped waiting"
 """The message with which a turn is cancelled at the node's request."""
+
+# The limit for a projection with views. A second copy of a larger state might not fit into an answer.
+_VIEW_STATE_BYTES_MAX: Final = 1024 * 1024
 
 
 class TurnResults:
@@ -182,6 +188,8 @@ def _effects(record: ActorRecord, turn: int, context: Context[Any]) -> pb.TurnEf
     if opaque is not None and opaque.is_rewrite:
         effects.is_rewrite = True
     elif opaque is not None and opaque.has_unknown_fields:
+        if effects.state.HasField("state") and len(opaque.handler_state) <= _VIEW_STATE_BYTES_MAX:
+            effects.handler_state = opaque.handler_state
         _warn_of_stale_fields(record.spec.name, context)
     for event in () if journal is None else journal.emitted:
         message = effects.events.add(name=event.name).value
@@ -199,10 +207,11 @@ def _warn_of_stale_fields(actor: str, context: Context[Any]) -> None:
             f"{actor}: expired events were folded without the fields that only another release declares; a later "
             "rebuild loses what they added to these fields, so lengthen history= until that release runs again"
         )
-    if f"{EVENT_METADATA}.place" in context.metadata:
+    is_event = f"{EVENT_METADATA}.place" in context.metadata
+    if is_event and isinstance(context.state, Message) and has_unknown_fields(context.state):
         warn_once(
-            f"{actor}: events do not update the fields that only another release declares, and a row of a view gets "
-            "those of the previous row; rebuild the projection now if it has views, and when that release runs again"
+            f"{actor}: a state has fields that only another release declares, so an edit of it copies them to the next "
+            "row of a view; assign a new state for each row, and rebuild the projection if it has views"
         )
 
 

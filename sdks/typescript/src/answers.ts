@@ -42,7 +42,12 @@ export class Answers {
     done: Replicated['done'],
     state: ActorState | undefined,
     workflow: Workflow | undefined,
-    terms?: { keepsBroadcast?: boolean; answers?: string; deletesInstance: boolean },
+    terms?: {
+      keepsBroadcast?: boolean
+      answers?: string
+      deletesInstance: boolean
+      handlerState?: Uint8Array | undefined
+    },
   ): void {
     if (terms?.deletesInstance && !this.knowsDeletion) throw new Error('turn.delete needs version 0.7.0 on all nodes')
     const mutations = done.length > 1 ? Buffer.concat(done) : (done[0] ?? NOTHING)

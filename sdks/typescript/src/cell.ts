@@ -220,7 +220,9 @@ export class Cell {
       // After a deletion, the node sends the full state.
       const left = state instanceof Opaque && !deletesInstance ? state.left() : undefined
       if (left && state instanceof Opaque) warnOfStaleFields(state, task.context)
-      this.answers.add(task.turn, encodePayload(result), operations, left, workflow, { ...kept, deletesInstance })
+      const handlerState = left?.state && state instanceof Opaque ? state.handlerState() : undefined
+      const terms = { ...kept, deletesInstance, handlerState }
+      this.answers.add(task.turn, encodePayload(result), operations, left, workflow, terms)
       this.#succeededTurn = task.turn
       this.#isDeleted = deletesInstance
       if (!(state instanceof Replicated) && !(state instanceof Opaque)) return
@@ -262,10 +264,10 @@ function hasUnknownOutcome(reason: unknown): boolean {
 
 /** Warns if a turn has applied a history event to a state with fields of another release. */
 function warnOfStaleFields(state: Opaque<unknown>, turn: Turn): void {
-  if (!state.hasUnknownFields() || !turn.metadata['crdtmesh.event.place']) return
+  if (!turn.metadata['crdtmesh.event.place'] || !state.hasUnknownFields()) return
   warnOnce(
-    'events do not update the fields that only another release declares, and a row of a view gets ' +
-      'those of the previous row; rebuild the projection now if it has views, and when that release runs again',
+    'a state has fields that only another release declares, so an edit of it copies them to the next row ' +
+      'of a view; assign a new state for each row, and rebuild the projection if it has views',
     turn.logFields,
   )
 }

@@ -30,6 +30,9 @@ import { addSchemaDefaults, checkSchema, propertyNames, Shape } from './shapes.j
 import { UnknownFields } from './unknown-fields.js'
 import { type ActorState, ActorStateSchema } from './wire/spawn/actors/actor_pb.js'
 
+/** The limit for a projection with views. A second copy of a larger state might not fit into an answer. */
+const VIEW_STATE_SIZE_MAX = 1024 * 1024
+
 /**
  * A state of your own type. The actor runs on one node at a time. A handler changes `value` and `tags` in place or
  * assigns new values. `value` must round-trip through JSON: a turn that leaves a `Map`, a `Date` or the like fails.
@@ -184,9 +187,16 @@ export abstract class Opaque<T> {
     return declared
   }
 
-  /** Whether the stored state has fields that only another release declares. */
+  /** For the host: whether the handler has left fields in `value` that only another release declares. */
   hasUnknownFields(): boolean {
-    return this.#unknown !== undefined
+    return this.#unknown?.areIn(this.value) ?? false
+  }
+
+  /** For the host: the state as the handler left it, or `undefined` if there are no unknown fields to put back. */
+  handlerState(): Uint8Array | undefined {
+    if (!this.#unknown) return undefined
+    const [, payload] = encodePayload(this.value)
+    return payload.length > VIEW_STATE_SIZE_MAX ? undefined : payload
   }
 
   /** Returns the state and tags to send to the node, or `undefined` if the turn changed neither. */

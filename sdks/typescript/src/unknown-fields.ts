@@ -58,6 +58,11 @@ export class UnknownFields {
     this.#isInTurn = false
   }
 
+  /** Whether a new state has unknown fields before any are put back. */
+  areIn(value: unknown): boolean {
+    return flattened(this.#itemsOf(value, jsonCopy(value))).some((item) => item.unknown.length)
+  }
+
   /** Returns a copy of the new state with the fields put back. Throws `Unreadable` if their place is unclear. */
   restore(value: unknown): unknown {
     if (value instanceof Uint8Array) return value

@@ -59,3 +59,20 @@ test('a projection warns if its state has fields of another release', (t) => {
   })
   assert.deepEqual(counts, [0, 1])
 })
+
+test('a host also sends the state without the fields that it has put back', (t) => {
+  const add = t.mock.fn()
+  for (const row of [{ sku: 'ann', note: 'of ann' }, { sku: 'bob' }]) {
+    const State = opaque(() => ({ ...row, sku: '' }))
+    const put = (state) => {
+      state.value = row
+    }
+    const cell = new Cell({ system: 'shop', name: 'rows', parent: '' }, actor('rows', State, { put }), { add })
+    const [, , , stored = { tags: {} }] = add.mock.calls.at(-1)?.arguments ?? []
+    cell.add({ update: { case: 'opaque', value: stored } })
+    cell.add({ turn: 1n, action: 'put', typeUrl: '', payload: Buffer.from(''), context: { metadata: {} }, onEnd() {} })
+  }
+  const [, , , { state }, , { handlerState }] = add.mock.calls.at(-1).arguments
+  assert.match(Buffer.from(state.value).toString(), /of ann/)
+  assert.match(Buffer.from(handlerState).toString(), /{"sku":"bob"}/)
+})

@@ -141,13 +141,18 @@ def _moved_row(replica: Replica, key: EntryKey) -> Row | None:
     return latest
 
 
+def next_row_id(log: RowLog, table: ViewTable, value: tuple[str, bytes]) -> str:
+    """Returns the id of the row that a projection's next state (`value`: type URL and bytes) inserts or updates."""
+    key = table.key_of(*value) if table.key_field else (log.revision + 1).to_bytes(8, "big")
+    return blake2b(key, digest_size=_ID_BYTES).hexdigest()
+
+
 def upserted(
     replica: Replica, state: EntryKey, log: RowLog, table: ViewTable, value: tuple[str, bytes], now_ms: int
 ) -> RowLog:
     """Upserts a projection's state (`value`: type URL and bytes) into its view table. Returns the updated `log`."""
     revision = log.revision + 1
-    key = table.key_of(*value) if table.key_field else revision.to_bytes(8, "big")
-    row_id = blake2b(key, digest_size=_ID_BYTES).hexdigest()
+    row_id = next_row_id(log, table, value)
     old = find_row(replica, state, log, row_id)
     serial, created_ms = (revision, now_ms) if old is None else (old.serial, old.created_ms)
     others = [row for row in log.pending if row.id != row_id]

@@ -1052,8 +1052,11 @@ type TurnEffects struct {
 	// The turn deletes its instance, and `state` is ignored. Only a single-writer instance without a history may do that,
 	// and only after `knows_deletion`. The node sends the full state before the actor's next turn.
 	DeletesInstance bool `protobuf:"varint,9,opt,name=deletes_instance,json=deletesInstance,proto3" json:"deletes_instance,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The bytes of `state` as the handler left it, if the host has then put back fields of other releases. It becomes
+	// the row of a view if those fields come from another row.
+	HandlerState  []byte `protobuf:"bytes,10,opt,name=handler_state,json=handlerState,proto3,oneof" json:"handler_state,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TurnEffects) Reset() {
@@ -1147,6 +1150,13 @@ func (x *TurnEffects) GetDeletesInstance() bool {
 		return x.DeletesInstance
 	}
 	return false
+}
+
+func (x *TurnEffects) GetHandlerState() []byte {
+	if x != nil {
+		return x.HandlerState
+	}
+	return nil
 }
 
 type EmittedEvent struct {
@@ -4837,7 +4847,7 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\bargument\x18\x03 \x01(\tR\bargument\x12\x16\n" +
 	"\x06answer\x18\x04 \x01(\tR\x06answer\x12\x18\n" +
 	"\asummary\x18\x05 \x01(\tR\asummary\x12%\n" +
-	"\x0ereads_requests\x18\x06 \x01(\bR\rreadsRequests\"\xfb\x02\n" +
+	"\x0ereads_requests\x18\x06 \x01(\bR\rreadsRequests\"\xb7\x03\n" +
 	"\vTurnEffects\x12\x12\n" +
 	"\x04turn\x18\x01 \x01(\x04R\x04turn\x12.\n" +
 	"\x05state\x18\x02 \x01(\v2\x18.spawn.actors.ActorStateR\x05state\x12+\n" +
@@ -4848,7 +4858,10 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\aanswers\x18\a \x01(\tR\aanswers\x12\x1d\n" +
 	"\n" +
 	"is_rewrite\x18\b \x01(\bR\tisRewrite\x12)\n" +
-	"\x10deletes_instance\x18\t \x01(\bR\x0fdeletesInstance\"N\n" +
+	"\x10deletes_instance\x18\t \x01(\bR\x0fdeletesInstance\x12(\n" +
+	"\rhandler_state\x18\n" +
+	" \x01(\fH\x00R\fhandlerState\x88\x01\x01B\x10\n" +
+	"\x0e_handler_state\"N\n" +
 	"\fEmittedEvent\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12*\n" +
 	"\x05value\x18\x02 \x01(\v2\x14.google.protobuf.AnyR\x05value\"T\n" +
@@ -5471,6 +5484,7 @@ func file_crdtmesh_v1_actors_proto_init() {
 		(*Binding_Action)(nil),
 		(*Binding_TypeUrl)(nil),
 	}
+	file_crdtmesh_v1_actors_proto_msgTypes[10].OneofWrappers = []any{}
 	file_crdtmesh_v1_actors_proto_msgTypes[17].OneofWrappers = []any{
 		(*StateUpdate_Value)(nil),
 		(*StateUpdate_Set)(nil),

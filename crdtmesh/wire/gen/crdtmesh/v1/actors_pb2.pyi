@@ -209,7 +209,7 @@ class ActionSchema(_message.Message):
     def __init__(self, actor: _Optional[str] = ..., action: _Optional[str] = ..., argument: _Optional[str] = ..., answer: _Optional[str] = ..., summary: _Optional[str] = ..., reads_requests: _Optional[bool] = ...) -> None: ...
 
 class TurnEffects(_message.Message):
-    __slots__ = ("turn", "state", "workflow", "events", "beginning", "keeps_broadcast", "answers", "is_rewrite", "deletes_instance")
+    __slots__ = ("turn", "state", "workflow", "events", "beginning", "keeps_broadcast", "answers", "is_rewrite", "deletes_instance", "handler_state")
     TURN_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     WORKFLOW_FIELD_NUMBER: _ClassVar[int]
@@ -219,6 +219,7 @@ class TurnEffects(_message.Message):
     ANSWERS_FIELD_NUMBER: _ClassVar[int]
     IS_REWRITE_FIELD_NUMBER: _ClassVar[int]
     DELETES_INSTANCE_FIELD_NUMBER: _ClassVar[int]
+    HANDLER_STATE_FIELD_NUMBER: _ClassVar[int]
     turn: int
     state: _actor_pb2.ActorState
     workflow: _protocol_pb2.Workflow
@@ -228,7 +229,8 @@ class TurnEffects(_message.Message):
     answers: str
     is_rewrite: bool
     deletes_instance: bool
-    def __init__(self, turn: _Optional[int] = ..., state: _Optional[_Union[_actor_pb2.ActorState, _Mapping]] = ..., workflow: _Optional[_Union[_protocol_pb2.Workflow, _Mapping]] = ..., events: _Optional[_Iterable[_Union[EmittedEvent, _Mapping]]] = ..., beginning: _Optional[_Union[HistoryBeginning, _Mapping]] = ..., keeps_broadcast: _Optional[bool] = ..., answers: _Optional[str] = ..., is_rewrite: _Optional[bool] = ..., deletes_instance: _Optional[bool] = ...) -> None: ...
+    handler_state: bytes
+    def __init__(self, turn: _Optional[int] = ..., state: _Optional[_Union[_actor_pb2.ActorState, _Mapping]] = ..., workflow: _Optional[_Union[_protocol_pb2.Workflow, _Mapping]] = ..., events: _Optional[_Iterable[_Union[EmittedEvent, _Mapping]]] = ..., beginning: _Optional[_Union[HistoryBeginning, _Mapping]] = ..., keeps_broadcast: _Optional[bool] = ..., answers: _Optional[str] = ..., is_rewrite: _Optional[bool] = ..., deletes_instance: _Optional[bool] = ..., handler_state: _Optional[bytes] = ...) -> None: ...
 
 class EmittedEvent(_message.Message):
     __slots__ = ("name", "value")

@@ -53,6 +53,18 @@ def test_states_are_upserted_by_key_whatever_the_clock_says():
     assert not node.runtime.views.is_partial(SALES)
 
 
+def test_fields_of_another_release_stay_in_their_own_row():
+    node, host = projection()
+    copy = Copy(node, SALES)
+    write(node, host, SALES, b"b1", b"a1 note")
+    for state in (b"a2", b"b2", b"c1", b"c2"):
+        node.call(SALES, "add")
+        (turn,) = host.take()
+        effects = TurnEffects(state=OpaqueState("t", state + b" note"), handler_state=state)
+        host.answer([(turn.number, TYPE_URL, b"", effects)], [])
+    assert [b"b2", b"a2 note", b"c2"] == copy.states()
+
+
 def test_without_a_key_field_every_state_is_a_row():
     node, host = projection()
     copy = Copy(node, SALES, TABLE._replace(key_field=""))

@@ -201,7 +201,7 @@ async def test_rebuild_warns_if_it_changes_a_state_without_a_base_snapshot(cents
 
 @pytest.mark.parametrize("unknown", [{}, {"note": "of ann"}])
 @pytest.mark.parametrize("is_fold", [True, False])
-def test_fold_and_projection_warn_if_the_state_has_fields_of_another_release(unknown, is_fold, caplog):
+def test_fields_of_another_release_make_a_fold_warn_and_stay_out_of_the_handler_state(unknown, is_fold, caplog):
     warn_once.cache_clear()
     record = ActorRecord(system.actors["account"], ActorRef("bank", "ann"), Account())
     type_url, data = payloads.encode({"cents": 1} | unknown)
@@ -213,5 +213,7 @@ def test_fold_and_projection_warn_if_the_state_has_fields_of_another_release(unk
     else:
         context.metadata = {f"{EVENT_METADATA}.place": "1"}
         context.state = Booking(2)
-    _effects(record, 1, context)
-    assert bool(unknown) == (("lengthen history=" if is_fold else "rebuild the projection") in caplog.text)
+    effects = _effects(record, 1, context)
+    assert bool(unknown and is_fold) == ("lengthen history=" in caplog.text)
+    assert bool(unknown and not is_fold) == effects.HasField("handler_state")
+    assert b"of ann" not in effects.handler_state
