@@ -2,7 +2,7 @@
 
 import enum
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, Literal
 
@@ -111,6 +111,17 @@ def at_most_majority(text: str, voters: int) -> str:
     level = parse_level(text)
     is_lower = level.is_local or (level.kind is LevelKind.TO and level.count <= voters // 2 + 1)
     return text if is_lower else str(MAJORITY)
+
+
+def strongest(levels: Sequence[Level]) -> Level:
+    """Returns a level that requires the voters of each of one or more levels."""
+    kinds = {level.kind for level in levels}
+    if LevelKind.ALL in kinds:
+        return Level(LevelKind.ALL)
+    if LevelKind.MAJORITY not in kinds:
+        return max(levels, key=lambda level: level.count)
+    min_cap = max(level.count or level.min_cap for level in levels)
+    return Level(LevelKind.MAJORITY, min_cap=min_cap, extra=max(level.extra for level in levels))
 
 
 def level_in(metadata: Mapping[str, str], name: str) -> Level | None:

@@ -10,6 +10,7 @@ from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, 
 from types import MappingProxyType
 
 from crdtmesh.common.entry_keys import RecordKind
+from crdtmesh.common.levels import Level
 from crdtmesh.common.silence import Silence
 from crdtmesh.crdts.core.base import WHOLE, Touched
 from crdtmesh.replication.agreement.ballots import Ballot
@@ -25,7 +26,7 @@ from crdtmesh.replication.outputs import (
 )
 from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.state.operation_ids import SEPARATOR
-from crdtmesh.replication.update import Update
+from crdtmesh.replication.update import Part, Update
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import MESH_SYSTEM, OPAQUE_TYPE, ActorDefinition, check_definitions
 from crdtmesh.runtime.durable.scheduled_calls import is_client_call
@@ -491,6 +492,10 @@ class Runtime:
     def invoke(self, caller: CallerId, calls: Iterable[CallTuple]) -> None:
         """Accepts calls. `take_outgoing` later returns exactly one reply for each, under the call's id."""
         self._router.take(self._replies.caller(caller), calls, now_ns=self._kernel.now_ns)
+
+    def declared_level(self, parts: Sequence[Part]) -> Level | None:
+        """Returns the default level of a direct update or deletion; see `Router.declared_level`."""
+        return self._router.declared_level(parts) if self._hosts.has_crdt_levels else None
 
     def update(self, caller: CallerId, number: int, update: Update) -> None:
         """Applies a `State.Update`. If the state belongs to an active actor, the update waits in that actor's mailbox.

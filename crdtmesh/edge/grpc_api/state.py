@@ -199,7 +199,7 @@ class StateServicer(state_pb2_grpc.StateServicer):
             key,
             operations,
             others,
-            level=level,
+            level=level or self._engine.runtime.declared_level(updates),
             operation_id=request.operation_id,
             ttl_ms=request.ttl_ms if request.HasField("ttl_ms") else None,
             timeout_ms=timeout_ms_of(context),

@@ -238,7 +238,7 @@ class StateFastPath:
             operations,
             operation_id=operation_id,
             ttl_ms=ttl_ms,
-            level=level,
+            level=level or self._engine.runtime.declared_level([(key, operations)]),
             timeout_ms=node_part_ms(timeout_ms),
             wants_value=wants_value,
         )

@@ -8,6 +8,7 @@ its hosts have left, so that calls fail with `no_host` instead of `unknown_actor
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
+from crdtmesh.common.levels import Level
 from crdtmesh.crdts import registry
 from crdtmesh.crdts.errors import UnknownType
 from crdtmesh.replication.outputs import EntryKey
@@ -30,6 +31,8 @@ class Hosts:
         self._definitions_max = definitions_max
         # The templates among the definitions.
         self.templates: set[ActorAddress] = set()
+        # Whether a CRDT actor has ever declared a write level. If not, direct updates skip the lookup.
+        self.has_crdt_levels = False
         self.hung = HungHandlers()
         self._are_finishing = False
         # The hosts of each actor, in the order of their latest registration.
@@ -61,6 +64,8 @@ class Hosts:
             known[definition.address] = definition
             if definition.is_template:
                 self.templates.add(definition.address)
+            if definition.type_name is not None and definition.write_level is not None:
+                self.has_crdt_levels = True
 
     def connect(self, host_id: HostId, definitions: Sequence[ActorDefinition], *, keeps_state: bool) -> Host:
         """Adds a host, or adds definitions to a known host. Call `declare` with the definitions first."""
@@ -138,6 +143,11 @@ class Hosts:
         A companion entry has none, although the key of an instance's companion also begins with the template's name.
         """
         return None if SEPARATOR in key.key else self.definition(address_of(key.system, key.key))
+
+    def crdt_level(self, key: EntryKey) -> Level | None:
+        """Returns the write level that an actor declares for this entry; None unless the entry is its CRDT state."""
+        definition = self.definition_of_state(key)
+        return definition.write_level if definition is not None and definition.type_name == key.type_name else None
 
     def declared(self, address: ActorAddress) -> list[tuple[HostId, ActorDefinition]]:
         """Returns each host that declares an actor, with its definition, in the order of latest registration."""

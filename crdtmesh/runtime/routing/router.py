@@ -8,7 +8,7 @@ running it, because that peer has no host for the actor or is shutting down.
 `validation` fails invalid calls, and `cancellation` ends calls that have timed out or were cancelled.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from functools import partial
 from typing import Final
 
@@ -20,15 +20,18 @@ from crdtmesh.common.call_metadata import (
     WAITING_METADATA,
 )
 from crdtmesh.common.levels import (
+    MAJORITY,
     NODE_METADATA,
     OPERATION_METADATA,
     WRITE_LEVEL_METADATA,
+    Level,
     level_in,
+    strongest,
 )
 from crdtmesh.common.sites import scoped_id
 from crdtmesh.crdts.errors import InvalidOperation
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.update import Update
+from crdtmesh.replication.update import Part, Update
 from crdtmesh.runtime.address import ActorAddress, address_of, declared_as, state_key
 from crdtmesh.runtime.definition import (
     MESH_SYSTEM,
@@ -263,6 +266,20 @@ class Router:
         elif overlapping_calls.overlaps(activation, called):
             blocking = [turn for turn in blocking if turn.kind is TurnKind.OWN]
         return any(str(turn.number) in waiting for turn in blocking)
+
+    def declared_level(self, parts: Sequence[Part]) -> Level | None:
+        """Returns the level that the CRDT actors of an update's entries declare, active or not; None if none does."""
+        declared = [self._hosts.crdt_level(key) for key, _ in parts]
+        levels = [level for level in declared if level is not None]
+        if not levels:
+            return None
+        for key, operations in parts:  # a single-writer state in the same update keeps its level
+            activation = self._lifecycle.by_key.get(key)
+            if activation is not None and activation.write_level is not None:
+                levels.append(activation.write_level)
+            elif self._turns.state_access.ballot_keys(Update(key, operations)):
+                levels.append(MAJORITY)
+        return strongest(levels)
 
     def take_without_turn(self, caller: Caller, number: int, update: Update, *, now_ns: int) -> bool:
         """Handles a client's update that needs no turn (`turnless_updates`). Returns False for any other update.

@@ -1,0 +1,56 @@
+"""A direct update of a CRDT actor's state waits for the level that the actor declares, even if it is not active."""
+
+import pytest
+
+from crdtmesh.common.levels import parse_level, strongest
+from crdtmesh.crdts import Operation
+from crdtmesh.sdk import CallTimeout, Context, EntryUpdate, PNCounter, System, action
+from crdtmesh.testing import SimulatedCluster, simulated
+
+INCREMENT = Operation("increment", (1,))
+system = System("shop")
+
+
+@system.actor("sales", unnamed=True, state=PNCounter, write="majority")
+class Sales:
+    @action
+    def add(self, ctx: Context) -> None:
+        ctx.state.increment(1)
+
+
+@pytest.mark.slow
+@simulated(system, seeds=[1])
+async def test_update_of_an_inactive_actor_waits_for_its_declared_level(cluster: SimulatedCluster) -> None:
+    await cluster.client("n1").invoke("shop", "milk", "add", parent="sales")
+    state = cluster.client("n3", timeout=0.2).state
+    await state.update("shop", "milk", "PNCounter", INCREMENT, parent="sales", timeout=10)
+    cluster.partition("n3")
+
+    for _ in range(12):  # the later calls take the fast path
+        with pytest.raises(CallTimeout):
+            await state.update("shop", "milk", "PNCounter", INCREMENT, parent="sales")
+    batch = [EntryUpdate("{tea}", "PNCounter", INCREMENT, parent) for parent in ("", "sales")]
+    with pytest.raises(CallTimeout):
+        await state.update_together("shop", batch)
+
+    await state.update("shop", "milk", "PNCounter", INCREMENT, parent="sales", write="local")
+    await state.update("shop", "milk", "ORSet", Operation("add", ("fresh",)), parent="sales")
+
+    with pytest.raises(CallTimeout):
+        await state.delete("shop", "milk", "PNCounter", parent="sales")
+    cluster.heal()
+    await cluster.client("n3").delete("shop", "milk", parent="sales")
+    assert await cluster.client("n1").state.get("shop", "milk", "PNCounter", parent="sales", read="majority") is None
+
+
+@pytest.mark.parametrize(
+    ("levels", "expected"),
+    [
+        ("local to(3) to(2)", "to(3)"),
+        ("local majority", "majority"),
+        ("to(3) majority(extra=1)", "majority(min_cap=3,extra=1)"),
+        ("majority all", "all"),
+    ],
+)
+def test_strongest_level_requires_the_voters_of_each_level(levels: str, expected: str) -> None:
+    assert expected == str(strongest([parse_level(text) for text in levels.split()]))
