@@ -261,7 +261,6 @@ def needs_fetch(engine: Engine, key: EntryKey, level: Level | None) -> bool:
     """
     if engine.replica.read(key) if key.type_name else engine.entries.under(key.system, key.key):
         return False
-    level = level or engine.runtime.declared_level([(key, ())])
     if level is None:
         return _asks_majority(engine, _typed(key))
     return level.kind in (LevelKind.MAJORITY, LevelKind.ALL)
@@ -282,18 +281,13 @@ async def fetch_missing(engine: Engine, key: EntryKey, level: Level | None, *, t
 
 
 def needs_confirmation(engine: Engine, key: EntryKey) -> bool:
-    """Whether a state must be removed even if it is hidden, because an earlier removal may not have its level."""
-    level = engine.runtime.declared_level([(key, ())])
-    if level is not None:
-        return not level.is_local and removal_of(key.type_name) is not None
+    """Whether a single-writer state must be removed even if it is hidden, because its removal may be in doubt."""
     return _asks_majority(engine, key) and _has_ballot(engine, key)
 
 
 def removal_level(engine: Engine, key: EntryKey) -> Level | None:
     """Returns the default level of a removal. A single-writer state that no turn has written has none itself."""
-    if _asks_majority(engine, key):
-        return None if _has_ballot(engine, key) else MAJORITY
-    return engine.runtime.declared_level([(key, ())])
+    return MAJORITY if _asks_majority(engine, key) and not _has_ballot(engine, key) else None
 
 
 def _typed(key: EntryKey) -> EntryKey:

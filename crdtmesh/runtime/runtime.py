@@ -494,7 +494,7 @@ class Runtime:
         self._router.take(self._replies.caller(caller), calls, now_ns=self._kernel.now_ns)
 
     def declared_level(self, parts: Sequence[Part]) -> Level | None:
-        """Returns the default level of a direct update or deletion; see `Router.declared_level`."""
+        """Returns the default level of a direct update; see `Router.declared_level`."""
         return self._router.declared_level(parts) if self._hosts.has_crdt_levels else None
 
     def update(self, caller: CallerId, number: int, update: Update) -> None:

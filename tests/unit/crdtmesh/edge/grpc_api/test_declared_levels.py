@@ -36,11 +36,8 @@ async def test_update_of_an_inactive_actor_waits_for_its_declared_level(cluster:
     await state.update("shop", "milk", "PNCounter", INCREMENT, parent="sales", write="local")
     await state.update("shop", "milk", "ORSet", Operation("add", ("fresh",)), parent="sales")
 
-    with pytest.raises(CallTimeout):
-        await state.delete("shop", "milk", "PNCounter", parent="sales")
-    cluster.heal()
-    await cluster.client("n3").delete("shop", "milk", parent="sales")
-    assert await cluster.client("n1").state.get("shop", "milk", "PNCounter", parent="sales", read="majority") is None
+    await state.delete("shop", "milk", "PNCounter", parent="sales")  # a deletion works offline
+    assert await state.get("shop", "milk", "PNCounter", parent="sales") is None
 
 
 @pytest.mark.parametrize(
