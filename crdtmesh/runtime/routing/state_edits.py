@@ -61,12 +61,34 @@ def _as_state_writes(operations: Sequence[Operation], before: OpaqueState) -> li
     converted = []
     for operation in operations:
         value = operation.arguments[-1] if operation.name in _WRITES and operation.arguments else None
-        if value is None or opaque.is_state(value):
-            converted.append(operation)
-        else:
-            state = opaque.to_plain(_state_from(value, before))
-            converted.append(Operation(operation.name, (*operation.arguments[:-1], state)))
+        arguments = list(operation.arguments)
+        if value is not None and not opaque.is_state(value):
+            arguments[-1] = opaque.to_plain(_state_from(value, before))
+        if operation.name == "compare_and_set" and arguments and _describes(arguments[0], before):
+            arguments[0] = opaque.to_plain(before)  # these bytes are compared under the ballot
+        converted.append(Operation(operation.name, tuple(arguments)))
     return converted
+
+
+def _describes(value: Any, state: OpaqueState) -> bool:
+    """Whether a printed or bare value equals a state, however its host has ordered and spaced the JSON."""
+    try:
+        described = _state_from(value, state)
+        if described.type_url != state.type_url or described.tags != state.tags:
+            return False
+        if _type_name(state.type_url) != _JSON_STATE_TYPE:
+            return described.data == state.data
+        return _canonical_json(described.data) == _canonical_json(state.data)
+    except (InvalidOperation, ValueError, RecursionError):
+        return False
+
+
+def _canonical_json(message: bytes) -> str:
+    """Returns the text of a `JSONType`, with sorted keys."""
+    length_end = 1  # the last byte of the varint that follows the field's tag
+    while length_end < len(message) and message[length_end] >= 0x80:
+        length_end += 1
+    return json.dumps(json.loads(message[length_end + 1 :]), sort_keys=True)
 
 
 def _state_from(value: Any, before: OpaqueState) -> OpaqueState:

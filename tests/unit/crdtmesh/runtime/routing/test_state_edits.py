@@ -17,13 +17,13 @@ PRINTED = {"@type": URL, "value": {"count": 500}, "@tags": {"shelf": "a"}}
 EDITED = PRINTED | {"value": {"count": 7, "notes": [{"text": "é" * 200}]}}
 
 
-def edit(operation, value):
+def edit(operation, *arguments):
     """Edits the state `PRINTED`. Returns the node, and what `state get` prints afterwards."""
     mesh = Cluster()
     mesh.add("a", "1")
     node = mesh.nodes["b"]
     stored = to_plain(OpaqueState(URL, payloads.encode(PRINTED["value"])[1], PRINTED["@tags"]))
-    for each in (Operation("set", (stored,)), Operation(operation, (value,))):
+    for each in (Operation("set", (stored,)), Operation(operation, arguments)):
         node.calls += 1
         node.runtime.at(node.now_ns, node.wall_ms).update(CALLER, node.calls, Update(TILL_KEY, [each]))
         mesh.deliver()
@@ -47,3 +47,12 @@ def test_edit_that_a_host_could_not_read_is_refused(value):
     assert Outcome.NOT_APPLIED is reply.outcome
     assert "single-writer actor" in reply.message
     assert PRINTED == printed
+
+
+@pytest.mark.parametrize(
+    ("expected", "result"),
+    [(PRINTED, EDITED), ({"count": 500}, EDITED), ({"count": 499}, PRINTED), (PRINTED | {"@tags": {}}, PRINTED)],
+)
+def test_compare_and_set_expects_the_printed_form_or_a_bare_object(expected, result):
+    _, printed = edit("compare_and_set", expected, EDITED)
+    assert result == printed
