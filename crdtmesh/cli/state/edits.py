@@ -1,4 +1,4 @@
-"""The values of the commands that write a register. An edited protobuf state becomes bytes before it is sent."""
+"""The values of the commands that write a register. An actor's edited state becomes bytes before it is sent."""
 
 from __future__ import annotations
 

@@ -1,16 +1,19 @@
-"""Prepares a value that a person has edited for a write to a single-writer actor whose state is a protobuf message."""
+"""Prepares a value that a person has edited for a write to the state of a single-writer actor."""
 
 from __future__ import annotations
 
+import json
 from typing import Any, Final
 
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.sdk.client.cluster import actors_of
 from crdtmesh.sdk.entries.json_values import PackedMessage, packed_json
 from crdtmesh.sdk.entries.message_fields import MessageFields
+from crdtmesh.sdk.entries.read_values import JsonState
 from crdtmesh.sdk.state import StateClient
 from crdtmesh.sdk.transport.refs import ActorRef
 from crdtmesh.sdk.transport.unary import Unary
+from crdtmesh.wire import payloads
 
 _REGISTER: Final = "LWWRegister"
 _WRITES: Final = frozenset({"set", "swap", "compare_and_set"})
@@ -27,7 +30,7 @@ async def operation_for_node(
 
 
 async def value_for_node(unary: Unary, fields: MessageFields, entry: ActorRef, value: Any) -> Any:
-    """Converts the fields of a message to bytes if the entry is an actor's protobuf state.
+    """Converts the fields of a message or JSON object to bytes if the entry is an actor's state.
 
     Any other entry gets its value unchanged, even if that looks like a message.
 
@@ -37,10 +40,29 @@ async def value_for_node(unary: Unary, fields: MessageFields, entry: ActorRef, v
     if not isinstance(value, dict):
         return value
     found = await StateClient(unary).get(entry.system, entry.name, _REGISTER, parent=entry.parent)
+    if found is not None and isinstance(found.value, JsonState):
+        return _serialized_json(value, found.value)
     stored: PackedMessage | None = None if found is None else packed_json(found.value)
     if stored is None and not (found is None and await _is_first_state(unary, entry, value)):
         return value
     return await fields.as_bytes(value, stored)
+
+
+def _serialized_json(value: dict[str, Any], stored: JsonState) -> Any:
+    """Serializes an edited JSON state, because a plain value would be sent with sorted keys and 64-bit integers.
+
+    A value with another type or other tags is returned unchanged, so that the node checks them.
+    """
+    fields: Any = value
+    if "@type" in value:
+        fields = value.get("value")
+        if {"@tags": {}} | value != {"@type": stored.type_url, "@tags": stored.tags, "value": fields}:
+            return value
+    try:
+        text = json.dumps(fields, ensure_ascii=False, allow_nan=False, separators=(",", ":"))
+        return stored.type_url, payloads.wrap(text.encode()), stored.tags
+    except (TypeError, ValueError):
+        return value  # the node refuses it, and says why
 
 
 async def _is_first_state(unary: Unary, entry: ActorRef, value: dict[str, Any]) -> bool:

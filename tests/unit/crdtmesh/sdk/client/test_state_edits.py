@@ -1,0 +1,45 @@
+"""Corrections of an actor's state by hand, on a simulated node."""
+
+from dataclasses import dataclass
+
+import pytest
+
+from crdtmesh.cli.state.edits import register_value
+from crdtmesh.sdk import Context, System, action, applies
+from crdtmesh.sdk.entries.json_values import plain_json
+from crdtmesh.sdk.transport.refs import ActorRef
+from crdtmesh.testing import simulated
+
+pytestmark = pytest.mark.slow
+
+system = System("shop")
+
+
+@dataclass
+class Booked:
+    name: str
+    number: int
+
+
+@system.actor("{a}ledger", state=dict, history="90d")
+class Ledger:
+    @action
+    def book(self, ctx: Context[dict], booking: Booked) -> None:
+        ctx.emit(booking)
+
+    @applies
+    def booked(self, state: dict, event: Booked) -> None:
+        state[event.name] = event.number
+
+
+@simulated(system, seeds=[1], count=1)
+async def test_printed_state_is_written_back_with_its_key_order_and_large_integers(cluster):
+    client = cluster.client()
+    bookings = [("zoe", 1), ("ann", 2**63)]
+    for booking in bookings:
+        await client.invoke("shop", "{a}ledger", "book", Booked(*booking))
+    printed = plain_json((await client.state.get("shop", "{a}ledger")).value)
+    for edited in (printed, printed["value"]):
+        value = await register_value(client, ActorRef("shop", "{a}ledger"), edited)
+        await client.state.swap("shop", "{a}ledger", value)
+        assert bookings == list((await client.state.get("shop", "{a}ledger")).value.items())
