@@ -91,11 +91,8 @@ class RegisterUpdates:
                 if turn.outbox_calls:
                     lineage = current.lineage
                     current = current._replace(lineage=lineage._replace(calls=(*lineage.calls, *turn.outbox_calls)))
-                if last := current.lineage.events.last:  # an actor's history must list this change too
-                    if value is None:
-                        self._kernel.delegate(Need.EVENTS_LOST, EventsLost(activation.key, last, True), now_ns)
-                    lineage = record_update(self._kernel, activation, turn, current.lineage)
-                    current = current._replace(lineage=lineage)
+                lineage = self._recorded(activation, turn, current.lineage, is_removal=value is None)
+                current = current._replace(lineage=lineage)
                 turn.run = self._write(
                     activation, after, current, update.operation_id, until_ms=until_ms, wall_ms=wall_ms
                 )
@@ -138,7 +135,7 @@ class RegisterUpdates:
         self._kernel.emit(StateConflict(activation.definition.address, 1))
 
     def multi_entry_write(
-        self, activation: Activation, update: Update, operations: Sequence[Operation], *, wall_ms: int
+        self, activation: Activation, turn: Turn, update: Update, operations: Sequence[Operation], *, wall_ms: int
     ) -> tuple[Operation, bool]:
         """Prepares the write of an opaque state that is one of several entries in an update.
 
@@ -162,10 +159,23 @@ class RegisterUpdates:
         current = self._with_lifetime(activation.key, update, current, wall_ms)
         until_ms = GONE_MS if value is None else self._until_ms(update, current, wall_ms)
         version = version_of(activation.claim.ballot, activation.claim.write_count)
-        lineage = activation.claim.next_lineage(current.lineage, wall_ms)
+        lineage = self._recorded(activation, turn, current.lineage, is_removal=value is None)
+        if value is None:
+            lineage = lineage.restarted()
+        lineage = activation.claim.next_lineage(lineage, wall_ms)
         lifetime = None if value is None else lineage.lifetime
         state = opaque.to_plain(state_of(value, version), lineage._replace(until_ms=until_ms, lifetime=lifetime))
         return Operation("set", (state,)), until_ms != 0 or lifetime is not None
+
+    def _recorded(self, activation: Activation, turn: Turn, lineage: Lineage, *, is_removal: bool) -> Lineage:
+        """Lists a change in the actor's history, if it has one. A rebuild would otherwise discard it silently."""
+        assert activation.key is not None
+        if not lineage.events.last:
+            return lineage
+        if is_removal:
+            lost = EventsLost(activation.key, lineage.events.last, True)
+            self._kernel.delegate(Need.EVENTS_LOST, lost, self._kernel.now_ns)
+        return record_update(self._kernel, activation, turn, lineage)
 
     def ensure_voters(self, key: EntryKey, *, wall_ms: int) -> None:
         """Creates an empty entry if its actor system has no voters yet, so that a ballot can be requested.

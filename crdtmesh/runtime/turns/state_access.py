@@ -215,7 +215,7 @@ class StateAccess:
             if activation is not None and not activation.asks_majority and update.is_read_only:
                 relay_without_ballot(self._replica, activation, wall_ms=wall_ms)
             if update.others or key.type_name == OPAQUE_TYPE:
-                update = self._as_written(update, agreed, wall_ms)
+                update = self._as_written(turn, update, agreed, wall_ms)
             result = self._replica.apply(update, wall_ms=wall_ms)
         except SnapshotInUse:
             message = "an actor of this update of several entries is in a turn; call again"
@@ -332,7 +332,9 @@ class StateAccess:
         else:
             self._replies.hold_until_level(turn, key, level, type_url, payload, now_ns=now_ns)
 
-    def _as_written(self, update: Update, agreed: Mapping[EntryKey | None, Activation], wall_ms: int) -> Update:
+    def _as_written(
+        self, turn: Turn, update: Update, agreed: Mapping[EntryKey | None, Activation], wall_ms: int
+    ) -> Update:
         """Returns the update with each operation on an opaque state converted to a `set` of the full stored value.
 
         The stored value includes the write's ballot and number, without which it would lose to the current value.
@@ -341,7 +343,9 @@ class StateAccess:
         inside: list[EntryKey] = []
         for key, operations in update.parts:
             if key in agreed:
-                write, has_time = self._registers.multi_entry_write(agreed[key], update, operations, wall_ms=wall_ms)
+                write, has_time = self._registers.multi_entry_write(
+                    agreed[key], turn, update, operations, wall_ms=wall_ms
+                )
                 parts.append((key, [write]))
                 inside += [key] * has_time
             else:

@@ -5,8 +5,10 @@ from dataclasses import dataclass
 import pytest
 
 from crdtmesh.cli.state.edits import register_value
+from crdtmesh.crdts import Operation
 from crdtmesh.sdk import Context, System, action, applies
 from crdtmesh.sdk.entries.json_values import plain_json
+from crdtmesh.sdk.state import EntryUpdate
 from crdtmesh.sdk.transport.refs import ActorRef
 from crdtmesh.testing import simulated
 
@@ -43,3 +45,20 @@ async def test_printed_state_is_written_back_with_its_key_order_and_large_intege
         value = await register_value(client, ActorRef("shop", "{a}ledger"), edited)
         await client.state.swap("shop", "{a}ledger", value)
         assert bookings == list((await client.state.get("shop", "{a}ledger")).value.items())
+
+
+async def actions_after_batch(client, operation):
+    await client.invoke("shop", "{a}ledger", "book", Booked("zoe", 1))
+    counted = EntryUpdate("{a}edits", "PNCounter", Operation("increment", (1,)))
+    await client.state.update_together("shop", [EntryUpdate("{a}ledger", "LWWRegister", operation), counted])
+    return [event.action async for event in client.history("shop", "{a}ledger")]
+
+
+@simulated(system, seeds=[1], count=1)
+async def test_batch_that_sets_a_state_is_recorded_in_its_history(cluster):
+    assert ["book", "crdtmesh.update"] == await actions_after_batch(cluster.client(), Operation("set", ({"zoe": 7},)))
+
+
+@simulated(system, seeds=[1], count=1)
+async def test_batch_that_clears_a_state_removes_its_history(cluster):
+    assert [] == await actions_after_batch(cluster.client(), Operation("clear"))
