@@ -32,6 +32,8 @@ type cell struct {
 	mutex  sync.Mutex
 	queue  []task
 	isBusy bool
+
+	isTested bool // by a TestActor, whose test may hold parts of the state
 }
 
 // queueKeptMax is the largest queue capacity that is kept for reuse.
@@ -206,6 +208,7 @@ func (c *cell) do(next *task, handle *handler) error {
 	}
 	opaque, isOpaque := c.state.(opaqueState)
 	if isOpaque {
+		opaque.warnIfShared()
 		if err := opaque.begin(); err != nil {
 			return unreadable{fmt.Errorf("%w (actor %s/%s)", err, c.id.GetSystem(), c.id.GetName())}
 		}
@@ -243,6 +246,9 @@ func (c *cell) do(next *task, handle *handler) error {
 		c.definition.warnOfInitWrite()
 	}
 	c.state.commit()
+	if isOpaque && !done.deletes && !c.isTested && !c.definition.hasStreams() {
+		opaque.unshare()
+	}
 	c.succeededTurn = next.turn
 	c.isDeleted = done.deletes
 	return nil

@@ -31,6 +31,8 @@ type Opaque[T any] struct {
 	nextKnown  []byte // nextText, as this release encodes it
 	rewritten  []byte // what the turn stores even if it changes nothing: a migration, or a generated value
 	isUnloaded bool
+	isCopied   bool // unshare copies Value after each turn
+	turnCount  uint
 }
 
 // Own makes the state of an actor your own type, such as a struct. It must round-trip through encoding/json: a turn
@@ -213,6 +215,8 @@ func (o *Opaque[T]) rollBack() { o.isUnloaded, o.nextText = true, nil }
 // opaqueState has the methods that the host needs for an Opaque, in addition to those of State.
 type opaqueState interface {
 	handlerState() []byte
+	unshare()
+	warnIfShared()
 	loadOpaque(state *wire.ActorState)
 	addUpcasters(upcasters []Upcaster)
 	begin() error

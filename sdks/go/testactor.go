@@ -64,6 +64,7 @@ func (a *TestActor[S]) Call(ctx context.Context, action string, argument any, op
 	}
 	running := &turnContext{Turn: turn, life: ctx}
 	running.deadline, _ = ctx.Deadline()
+	actor.isTested = true
 	actor.run(&task{action: action, typeURL: typeURL, payload: payload, context: running})
 	failure := at(actor.turns.answers.take(nil).GetFailures(), 0)
 	if opaque, isOpaque := State(a.State).(opaqueState); isOpaque && running.deletes && failure == nil {
