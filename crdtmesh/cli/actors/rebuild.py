@@ -172,7 +172,19 @@ async def _stuck(client: Client, ref: ActorRef) -> str:
     # The node filters, because other work could fill the page.
     request = ListKeptCallsRequest(kind="event", phase="waiting", actor=f"{ref.system}/{ref.name}")
     page = await list_page(client.unary, request, None)
+    stored_name = await _stored_name(client, ref)
     for call in map(read_call, page.calls):
-        if (call.kind, call.phase, call.system, call.actor) == ("event", "waiting", ref.system, ref.name):
+        if (call.kind, call.phase, call.system, call.actor) == ("event", "waiting", ref.system, stored_name):
             return f"{call.reason}. It continues when the handler is fixed, or after crdtmesh calls drop {call.id}"
     return ""
+
+
+async def _stored_name(client: Client, ref: ActorRef) -> str:
+    """Returns the name under which an actor's work is listed. A rename does not change it."""
+    from crdtmesh.wire.gen.crdtmesh.v1.actors_pb2 import ListActorsRequest, ListActorsResponse
+
+    listed: ListActorsResponse = await client.unary("Actors.List", ListActorsRequest(system=ref.system), None)
+    for actor in listed.actors:
+        if ref.name in (actor.id.name, *actor.other_names):
+            return actor.stored_name or ref.name
+    return ref.name

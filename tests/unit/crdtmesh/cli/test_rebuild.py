@@ -11,6 +11,7 @@ from crdtmesh.cli.node import status
 from crdtmesh.cli.support import client as support
 from crdtmesh.cli.support import progress
 from crdtmesh.sdk import ActorRef, Client, InvalidRequest, Refused, SourceLag
+from crdtmesh.wire.gen.crdtmesh.v1.actors_pb2 import ListActorsResponse
 from crdtmesh.wire.gen.crdtmesh.v1.kept_calls_pb2 import KeptCall, ListKeptCallsResponse
 
 
@@ -91,14 +92,17 @@ def test_rebuild_of_a_template_skips_an_instance_that_was_deleted_meanwhile(monk
     assert f"rebuilt {len(rebuilt)} actors from {len(rebuilt)} events\n" == result.output
 
 
-async def test_stuck_rebuild_is_reported_beside_a_full_page_of_dead_letters(monkeypatch):
+@pytest.mark.parametrize("name", ["sales", "renamed"])
+async def test_stuck_rebuild_is_reported_beside_a_full_page_of_dead_letters(monkeypatch, name):
     rows = [KeptCall(kind="call", phase="given up")] * 1_000
     rows.append(KeptCall(kind="event", phase="waiting", actor={"system": "shop", "name": "sales"}, reason="no price"))
 
-    async def unary(_method, request, _timeout):
+    async def unary(method, request, _timeout):
+        if method == "Actors.List":
+            return ListActorsResponse(actors=[{"id": {"name": name}, "stored_name": "sales"}])
         return ListKeptCallsResponse(calls=[row for row in rows if request.kind in ("", row.kind)][:1_000])
 
     client = Client("unused:1")
     monkeypatch.setattr(client, "unary", unary)
 
-    assert "no price" in await rebuild._stuck(client, ActorRef("shop", "sales"))
+    assert "no price" in await rebuild._stuck(client, ActorRef("shop", name))
