@@ -93,7 +93,7 @@ class Channels:
         found = [Group(actor, action) for actor, actions in self._offers_of(topic).items() for action in actions]
         for actor, action in self._instances_of(topic):
             found.append(Group(actor, self.current_action(Group(actor, action or DEFAULT_ACTION))))
-        return found
+        return list(dict.fromkeys(found))
 
     def _drop_outdated(self) -> None:
         """Empties the caches of the topics if a stored subscription has changed, or if they are full."""
@@ -149,12 +149,43 @@ class Channels:
     def _instances_of(self, topic: Topic) -> list[Group]:
         """Returns the instances that subscribe to a topic, without the subscriptions that their template has dropped.
 
-        Dropped subscriptions stay stored, so that a rollback restores them without activating every instance.
+        Dropped subscriptions stay stored, so that a rollback restores them without activating every instance. An
+        instance that has been idle since its template moved the topic to other actions is returned with those actions.
         """
         groups = list(self._of_instances.of_topic(topic))
         declared = [Group(declared_as(actor), action or DEFAULT_ACTION) for actor, action in groups]
         dropped = {each for each in set(declared) if self._is_dropped(each, topic.name)}
-        return [group for group, each in zip(groups, declared, strict=True) if each not in dropped]
+        successors = {each: self._successors(each, topic.name) for each in set(declared)}
+        found: list[Group] = []
+        for group, template in zip(groups, declared, strict=True):
+            if template in dropped:
+                continue
+            actions = successors[template]
+            if actions and self.current_action(Group(group.actor, template.action)) not in actions:
+                found += [Group(group.actor, action) for action in actions]
+            else:  # a renamed action keeps its backlog, and so its order
+                found.append(group)
+        return found
+
+    def _successors(self, template: Group, topic: str) -> list[str]:
+        """Returns the actions of a template that now subscribe to a topic, if no live host does with this action.
+
+        They come from one release, because two releases may have different names for the same subscriber.
+        """
+        offer = self._instances.described(template.actor)
+        if offer is None or template.action in self._live_actions(template.actor, topic):
+            return []
+        return [each.action or DEFAULT_ACTION for each in offer.channels if each.topic == topic]
+
+    def _live_channels(self, template: ActorAddress) -> list[tuple[Channel, ...]]:
+        """Returns the subscriptions that a template declares at each of its live hosts."""
+        local = [definition.channels for _, definition in self._hosts.declared(template)]
+        return local + [offer.channels for offer in self._remote_offers.by_node(template).values()]
+
+    def _live_actions(self, template: ActorAddress, topic: str) -> set[str]:
+        """Returns the actions with which any live host of a template subscribes to a topic."""
+        declared = self._live_channels(template)
+        return {each.action or DEFAULT_ACTION for channels in declared for each in channels if each.topic == topic}
 
     def _is_dropped(self, template: Group, topic: str) -> bool:
         """Whether the current code of a template has dropped an action's subscription to a topic.
@@ -162,10 +193,9 @@ class Channels:
         That is so if the template has live hosts, and none subscribes with this action or with a possible new name of
         it.
         """
-        declared = [definition.channels for _, definition in self._hosts.declared(template.actor)]
-        declared += [offer.channels for offer in self._remote_offers.by_node(template.actor).values()]
-        actions = {each.action or DEFAULT_ACTION for channels in declared for each in channels if each.topic == topic}
-        return bool(declared) and all(self._is_sibling(template, topic, other) for other in actions)
+        has_hosts = bool(self._live_channels(template.actor))
+        actions = self._live_actions(template.actor, topic)
+        return has_hosts and all(self._is_sibling(template, topic, other) for other in actions)
 
     def _is_sibling(self, group: Group, topic: str, other: str) -> bool:
         """Whether the action `other` is known to be a separate subscriber of a topic, and not `group.action` renamed.

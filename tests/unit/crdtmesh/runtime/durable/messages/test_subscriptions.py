@@ -207,3 +207,29 @@ def test_node_whose_host_has_left_directs_messages_to_the_action_of_another_node
     node.lose(host)
     node.runtime.remote_offers_changed({"b": offers_of(methods("enter", kind=Kind.UNNAMED))})
     assert [(INSTANCE, "enter")] == list(node.runtime._channels.subscribers(SYSTEM, TOPIC))
+
+
+def with_returns(actions, of_returns, kind=Kind.UNNAMED):
+    channels = (*(Channel(TOPIC, action) for action in actions), Channel("returns", of_returns))
+    return definition(BILLS, channels=channels, actions=frozenset({*actions, of_returns}), kind=kind)
+
+
+@pytest.mark.parametrize("publish", [send_plain, lambda node: send(node, 0)], ids=["plain", "durable"])
+@pytest.mark.parametrize(
+    ("before", "after", "of_returns"),
+    [
+        (["handle"], ["book"], "handle"),
+        (["handle"], ["book"], "refund"),
+        (["handle", "log"], ["audit", "book"], "refund"),
+    ],
+    ids=["moved", "split", "both renamed"],
+)
+def test_idle_instance_gets_new_messages_at_the_methods_that_now_have_the_topic(publish, before, after, of_returns):
+    node = keeping()
+    host = node.connect(with_returns(before, "handle"))
+    spawn(node)
+    node.lose(host)
+    host = node.connect(with_returns(after, of_returns))
+    publish(node)
+    (received,) = consume([host], lambda: node.advance(25), 3)
+    assert [(action, 0) for action in after] == sorted(received)
