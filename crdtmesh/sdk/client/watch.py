@@ -169,8 +169,7 @@ class _Shown:
     """The last values of watched sets and maps, so that an incremental change can be reported with the full value."""
 
     def __init__(self) -> None:
-        self._values: dict[tuple[str, str, str], PlainValue] = {}
-        self._sets: dict[tuple[str, str, str], WatchedSet] = {}
+        self._values: dict[tuple[str, str, str], _GuardedCollection] = {}
         # A watch that resumes from a token gets no snapshot. It then does not know the previous value of an entry that
         # it has not seen, and cannot compute the full value from a change.
         self._is_snapshot_seen = False
@@ -180,28 +179,67 @@ class _Shown:
         entry = (event.system, event.key, event.type_name)
         if event.kind == "snapshot":
             self._values.clear()
-            self._sets.clear()
             self._is_snapshot_seen = True
         elif event.change is None:
-            self._sets.pop(entry, None)
             self._values.pop(entry, None)
             # remember only values that may be sets or maps; other values are always sent in full
             if type(event.value) in (tuple, dict):
-                self._values[entry] = event.value
+                self._values[entry] = _GuardedCollection(event.value)
         elif entry in self._values or self._is_snapshot_seen:
-            before = self._values.get(entry)
-            after = self._values[entry] = self._after(entry, before, event.change)
-            return replace(event, value=after, old_value=before)
+            if entry not in self._values:
+                self._values[entry] = _GuardedCollection(None)
+            return self._values[entry].complete(event, event.change)
         return event
 
-    def _after(self, entry: tuple[str, str, str], before: PlainValue, change: SetChange | MapChange) -> PlainValue:
+
+class _Collection:
+    """The value of a watched set or map, to which differences are applied."""
+
+    __slots__ = ("_set", "value")
+
+    def __init__(self, value: PlainValue) -> None:
+        self.value = value
+        self._set: WatchedSet | None = None
+
+    def apply(self, change: SetChange | MapChange) -> None:
         if isinstance(change, MapChange):
-            return with_changes(
-                before if isinstance(before, Mapping) else {}, change.added, change.removed, change.changed
-            )
-        if entry not in self._sets:
-            self._sets[entry] = WatchedSet(before if isinstance(before, tuple) else ())
-        return self._sets[entry].change(change.added, change.removed)
+            before = self.value if isinstance(self.value, Mapping) else {}
+            self.value = with_changes(before, change.added, change.removed, change.changed)
+            return
+        if self._set is None:
+            self._set = WatchedSet(self.value if isinstance(self.value, tuple) else ())
+        self.value = self._set.change(change.added, change.removed)
+
+
+class _GuardedCollection:
+    """A watched set or map whose reader may edit its value. A private copy undoes such edits before the next change.
+
+    Comparing with that copy is much cheaper than copying the whole value for each event.
+    """
+
+    __slots__ = ("_private", "_shown")
+
+    def __init__(self, value: PlainValue) -> None:
+        self._shown = _Collection(value)
+        self._private = _Collection(_copied(value))
+
+    def complete(self, event: WatchEvent, change: SetChange | MapChange) -> WatchEvent:
+        if self._shown.value != self._private.value:
+            self._shown = _Collection(_copied(self._private.value))
+        before = self._shown.value
+        self._shown.apply(change)
+        private_change = replace(change, added=_copied(change.added))
+        if isinstance(private_change, MapChange):
+            private_change = replace(private_change, changed=_copied(private_change.changed))
+        self._private.apply(private_change)
+        return replace(event, value=self._shown.value, old_value=before)
+
+
+def _copied(value: Any) -> Any:
+    """Returns a deep copy of a plain value."""
+    if isinstance(value, dict):
+        return {key: _copied(item) for key, item in value.items()}
+    return tuple(map(_copied, value)) if isinstance(value, tuple) else value
 
 
 def _events(responses: Sequence[state_pb2.WatchStateResponse], before: str) -> Iterator[WatchEvent]:

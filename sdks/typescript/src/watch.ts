@@ -3,7 +3,7 @@
 import { create } from '@bufbuild/protobuf'
 import { follow } from './follow.js'
 import type { Transport } from './transport.js'
-import { fromData, identity, type Value } from './values.js'
+import { copyOf, fromData, identity, type Value } from './values.js'
 import { warnOnce } from './warnings.js'
 import { State, type StateChange, StateChange_Kind, WatchStateRequestSchema } from './wire/crdtmesh/v1/state_pb.js'
 
@@ -49,7 +49,7 @@ export async function* watch(
       if (hasNews && now !== shown) {
         shown = now
         hasNews = false
-        yield value
+        yield copyOf(value) // the reader may edit it, and the next difference applies to `value`
       } else if (failure) throw failure.reason
       else {
         hasNews = false

@@ -1,8 +1,10 @@
 // What a slow reader of a watch sees.
 import assert from 'node:assert/strict'
+import { addAbortSignal, PassThrough } from 'node:stream'
 import { test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Activity } from '../dist/activity.js'
+import { toData } from '../dist/values.js'
 import { watch } from '../dist/watch.js'
 
 /** An entry whose node sends these counts, one per message, and then stays silent until the call ends. */
@@ -43,4 +45,19 @@ test('a signal ends a watch with an error', async () => {
   assert.equal((await shown.next()).value, 7)
   aborter.abort()
   await assert.rejects(shown.next(), { code: 'cancelled' })
+})
+
+test("a reader's edit of a value does not reach the next value", async () => {
+  const put = (key) => ({ changes: [{ map: { keys: [{ key, newValue: toData({ cents: 500 }) }] } }] })
+  const messages = new PassThrough({ objectMode: true })
+  const stream = async (_, signal) => ({ message: addAbortSignal(signal, messages) })
+  const node = { transport: { stream }, headers: {}, activity: new Activity() }
+  const shown = watch({ mesh: { node: async () => node }, system: 'shop', key: 'prices' }, {})
+  messages.write(put('tea'))
+  const first = await shown.next()
+  first.value.tea.cents /= 100
+  messages.write(put('milk'))
+  const second = await shown.next()
+  await shown.return()
+  assert.deepEqual(second.value, { tea: { cents: 500 }, milk: { cents: 500 } })
 })

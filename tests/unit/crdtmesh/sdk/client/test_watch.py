@@ -16,7 +16,7 @@ from hypothesis import strategies as st
 
 from crdtmesh.sdk.actors.advice import warn_once
 from crdtmesh.sdk.client.answer_watch import watched
-from crdtmesh.sdk.client.watch import MapChange, SetChange, WatchEvent, _events, watch_events
+from crdtmesh.sdk.client.watch import MapChange, SetChange, WatchEvent, _events, _Shown, watch_events
 from crdtmesh.sdk.errors import NodeDraining
 from crdtmesh.sdk.transport import read_coalescing
 from crdtmesh.sdk.transport.read_coalescing import TAKEN_MAX, ReadCoalescer
@@ -201,3 +201,22 @@ async def test_resumed_watch_warns_if_its_first_batch_may_repeat_events(count, w
     async with aclosing(watch_events(AsyncMock(return_value=Call([batch])), request)) as events:
         assert 1 == (await anext(events)).value
     assert warns == ("repeats them" in caplog.text)
+
+
+def test_reader_that_edits_a_map_does_not_change_later_values() -> None:
+    shown = _Shown()
+    first = shown.complete(WatchEvent(kind="present", value={"milk": 1, "tea": {"cents": 500}}))
+    del first.value["milk"]
+    first.value["tea"]["cents"] /= 100
+    second = shown.complete(WatchEvent(kind="changed", change=MapChange(added={"jam": {"cents": 300}})))
+    second.value["jam"]["cents"] /= 100
+    third = shown.complete(WatchEvent(kind="changed", change=MapChange(added={"egg": 2})))
+    assert third.value == {"egg": 2, "jam": {"cents": 300}, "milk": 1, "tea": {"cents": 500}}
+
+
+def test_reader_that_edits_an_element_does_not_keep_it_in_the_set() -> None:
+    shown = _Shown()
+    first = shown.complete(WatchEvent(kind="present", value=({"id": 1},)))
+    first.value[0]["seen"] = True
+    second = shown.complete(WatchEvent(kind="changed", change=SetChange(removed=({"id": 1},))))
+    assert second.value == ()
