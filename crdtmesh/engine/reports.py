@@ -38,6 +38,7 @@ from crdtmesh.runtime.events import (
     ResultNotStored,
     StateConflict,
     SubmissionSkipped,
+    TopicMoved,
     TurnAbandoned,
 )
 from crdtmesh.runtime.refusals import for_caller
@@ -164,6 +165,8 @@ def _log_advice(event: Advice) -> None:
         logs.event(_LOG, logging.WARNING, "actor.offline_effect", actor=str(event.actor), detail=event.message)
     elif isinstance(event, EffectsDropped):
         logs.event(_LOG, logging.WARNING, "actor.effects_dropped", actor=str(event.actor), action=event.action)
+    elif isinstance(event, TopicMoved):
+        logs.event(_LOG, logging.WARNING, "actor.topic_moved", actor=str(event.actor), action=event.action)
     elif isinstance(event, ReplyRepeated):
         logs.event(_LOG, logging.WARNING, "actor.reply_repeated", actor=str(event.actor))
     elif isinstance(event, ResultNotStored):

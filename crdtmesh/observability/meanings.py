@@ -312,6 +312,10 @@ actor.reply_repeated
     A retried dead letter succeeded. A stateful publisher skips the result if it still has the id of the failure.
   > Check the publisher's state. Send such results with `ctx.effect(..., keep=True)`.
 
+actor.topic_moved
+    A release has moved a topic to another method. Its waiting messages still run the old method, `action`.
+  > Check the actor's state. Let the old method handle that topic's messages until its backlog is empty.
+
 actor.submission_skipped
     A retry of a stateless actor submitted a job again. The job runs under its first id, so a new id names no job.
   > If the handler uses the id that `submit` returns, choose that id with `job_id=`. Otherwise nothing.

@@ -151,6 +151,13 @@ class EffectsDropped(NamedTuple):
     action: str
 
 
+class TopicMoved(NamedTuple):
+    """A release has moved a topic away from `action`, which still exists and so gets the messages that wait for it."""
+
+    actor: ActorAddress
+    action: str
+
+
 class OneWayCallFailed(NamedTuple):
     """A call that has no waiting caller has failed: a side effect, a topic's message, a timer or a delayed call."""
 
@@ -186,6 +193,7 @@ Advice = (
     | ReplyRepeated
     | ResultNotStored
     | SubmissionSkipped
+    | TopicMoved
 )
 """The warnings about a program. Their sources limit how often they occur."""
 

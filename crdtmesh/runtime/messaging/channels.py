@@ -24,6 +24,7 @@ from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress, declared_as
 from crdtmesh.runtime.definition import DEFAULT_ACTION, ActorDefinition, Channel
+from crdtmesh.runtime.events import TopicMoved
 from crdtmesh.runtime.messaging.message_blocks import Group
 from crdtmesh.runtime.messaging.subscribers import Topic
 from crdtmesh.runtime.messaging.subscription_sets import SubscriptionSets
@@ -58,6 +59,7 @@ class Channels:
     """
 
     def __init__(self, kernel: Kernel, instances: Instances) -> None:
+        self._kernel = kernel
         self._instances = instances
         self._hosts = instances.hosts
         self._remote_offers = instances.remote_offers
@@ -77,6 +79,7 @@ class Channels:
         # Actors whose stored subscriptions may differ from their local definition, and so must be reconciled. The value
         # is True if a host has just declared that definition.
         self._unsettled: dict[ActorAddress, bool] = {}
+        self._reported_moves: set[TopicMoved] = set()
 
     # --- lookups
 
@@ -388,10 +391,23 @@ class Channels:
         self._record(actor, topic, [f"{one}{_SIBLING_OF}{other}" for one, other in siblings])
         if ended and wanted:
             self._record_former(actor, topic, ended, begun)
+        if ended and begun:
+            self._report_moves(actor, ended)
         if ended or begun:
             # Add all wanted actions, not only the new ones. During a deployment two nodes may remove each other's
             # actions concurrently, which would otherwise leave the actor without a subscription.
             sets.change(actor, topic, add=wanted, remove=ended)
+
+    def _report_moves(self, actor: ActorAddress, ended: list[str]) -> None:
+        """Warns once of each declared action that has lost a topic, but still gets its waiting messages."""
+        offer = self._instances.described(declared_as(actor))
+        for stored in ended:
+            action = stored or DEFAULT_ACTION
+            event = TopicMoved(declared_as(actor), action)
+            is_declared = offer is not None and action in offer.actions
+            if is_declared and self.has_backlog(Group(actor, action)) and event not in self._reported_moves:
+                self._reported_moves.add(event)
+                self._kernel.emit(event)
 
     def _record_former(self, actor: ActorAddress, topic: str, ended: Collection[str], begun: list[str]) -> None:
         successor = begun[0] or DEFAULT_ACTION if len(ended) == len(begun) == 1 else ""

@@ -6,6 +6,7 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import Channel, Kind
 from crdtmesh.runtime.errors import ErrorCode
+from crdtmesh.runtime.events import TopicMoved
 from crdtmesh.runtime.messaging.publishing import LINKS_NS_MAX
 from crdtmesh.runtime.workflow import Broadcast
 from tests.unit.crdtmesh.runtime.durable.messages.test_consumer_groups import acknowledge, consume, named, send
@@ -233,3 +234,18 @@ def test_idle_instance_gets_new_messages_at_the_methods_that_now_have_the_topic(
     publish(node)
     (received,) = consume([host], lambda: node.advance(25), 3)
     assert [(action, 0) for action in after] == sorted(received)
+
+
+@pytest.mark.parametrize("kind", [Kind.NAMED, Kind.UNNAMED])
+@pytest.mark.parametrize("backlog", [[], [0]])
+def test_node_warns_if_the_backlog_of_a_moved_topic_runs_its_old_method(kind, backlog):
+    node = keeping()
+    host = node.connect(with_returns(["handle"], "handle", kind))
+    if kind is Kind.UNNAMED:
+        spawn(node)
+    node.lose(host)
+    send(node, *backlog)
+    host = node.connect(with_returns(["book"], "handle", kind))
+    assert [[("handle", number) for number in backlog]] == consume([host], lambda: node.advance(25), 3)
+    warnings = [event for event in node.events if isinstance(event, TopicMoved)]
+    assert [TopicMoved(BILLS, "handle")] * len(backlog) == warnings
