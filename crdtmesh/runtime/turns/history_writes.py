@@ -17,7 +17,7 @@ from crdtmesh.runtime.registry.phases import TurnKind
 from crdtmesh.runtime.registry.records import Activation, Turn
 from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.history.archiving import ArchiveProgress, check_interval_ms
-from crdtmesh.runtime.state.history.events import METADATA_SEPARATOR
+from crdtmesh.runtime.state.history.events import METADATA_SEPARATOR, decoded
 from crdtmesh.runtime.state.history.reading import EventsLost, has_events_before
 from crdtmesh.runtime.state.history.recording import (
     EVENT_BYTES_MAX,
@@ -256,6 +256,13 @@ def record_update(kernel: Kernel, activation: Activation, turn: Turn, lineage: L
     progress_of(activation, lineage.events.life)
     caller, ballot = kernel.name_of(turn), activation.claim.ballot
     return recorded(lineage, (UPDATED, "", b""), (), caller=caller, ballot=ballot, wall_ms=history_time_ms(kernel))
+
+
+def ends_with_update(lineage: Lineage) -> bool:
+    """Returns True if the latest event that is embedded in a state comes from `record_update`."""
+    parts = lineage.events.parts
+    events = decoded(parts[-1]) if parts else []
+    return bool(events) and events[-1].action == UPDATED
 
 
 def check_retention(kernel: Kernel, activation: Activation) -> None:

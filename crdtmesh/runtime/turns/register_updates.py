@@ -34,7 +34,7 @@ from crdtmesh.runtime.state.linearizable_registers import RegisterValue, found_i
 from crdtmesh.runtime.state.state_lineage import Lineage
 from crdtmesh.runtime.turns.ballot_writes import with_lifetime, write_state
 from crdtmesh.runtime.turns.deduplication import Deduplication
-from crdtmesh.runtime.turns.history_writes import end_generation, needs_truncation, record_update
+from crdtmesh.runtime.turns.history_writes import end_generation, ends_with_update, needs_truncation, record_update
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.results import refusal
 from crdtmesh.runtime.turns.superseded_states import save_superseded
@@ -159,9 +159,11 @@ class RegisterUpdates:
         current = self._with_lifetime(activation.key, update, current, wall_ms)
         until_ms = GONE_MS if value is None else self._until_ms(update, current, wall_ms)
         version = version_of(activation.claim.ballot, activation.claim.write_count)
-        lineage = self._recorded(activation, turn, current.lineage, is_removal=value is None)
+        lineage = current.lineage
         if value is None:
-            lineage = lineage.restarted()
+            lineage = self._recorded(activation, turn, lineage, is_removal=True).restarted()
+        elif not ends_with_update(lineage):  # this write archives nothing, so an event for each would fill the value
+            lineage = self._recorded(activation, turn, lineage, is_removal=False)
         lineage = activation.claim.next_lineage(lineage, wall_ms)
         lifetime = None if value is None else lineage.lifetime
         state = opaque.to_plain(state_of(value, version), lineage._replace(until_ms=until_ms, lifetime=lifetime))

@@ -62,3 +62,15 @@ async def test_batch_that_sets_a_state_is_recorded_in_its_history(cluster):
 @simulated(system, seeds=[1], count=1)
 async def test_batch_that_clears_a_state_removes_its_history(cluster):
     assert [] == await actions_after_batch(cluster.client(), Operation("clear"))
+
+
+@simulated(system, seeds=[1], count=1)
+async def test_consecutive_batches_share_one_history_event(cluster):
+    client = cluster.client()
+    for _ in range(10):
+        await client.invoke("shop", "{a}ledger", "book", Booked("zoe", 1))
+        for number in range(2, 5):
+            edit = Operation("set", ({"zoe": number},))
+            batch = [EntryUpdate(name, "LWWRegister", edit) for name in ("{a}ledger", "{a}copy")]
+            await client.state.update_together("shop", batch)
+    assert ["book", "crdtmesh.update"] * 10 == [event.action async for event in client.history("shop", "{a}ledger")]
