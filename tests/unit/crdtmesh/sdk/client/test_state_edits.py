@@ -74,3 +74,15 @@ async def test_consecutive_batches_share_one_history_event(cluster):
             batch = [EntryUpdate(name, "LWWRegister", edit) for name in ("{a}ledger", "{a}copy")]
             await client.state.update_together("shop", batch)
     assert ["book", "crdtmesh.update"] * 10 == [event.action async for event in client.history("shop", "{a}ledger")]
+
+
+@simulated(system, seeds=[1], count=1)
+async def test_first_state_warns_of_sorted_keys_and_a_second_write_restores_their_order(cluster, capsys):
+    client = cluster.client()
+    printed = {"@type": "type.googleapis.com/spawn.JSONType", "value": {"zoe": 1, "ann": 2}}
+    for _ in range(2):
+        value = await register_value(client, ActorRef("shop", "{a}ledger"), printed)
+        await client.state.update("shop", "{a}ledger", "LWWRegister", Operation("set", (value,)))
+    assert 1 == capsys.readouterr().err.count("will be sorted")
+    await client.invoke("shop", "{a}ledger", "book", Booked("bob", 3))
+    assert ["zoe", "ann", "bob"] == list((await client.state.get("shop", "{a}ledger")).value)
