@@ -495,7 +495,7 @@ class Runtime:
 
     def declared_level(self, parts: Sequence[Part]) -> Level | None:
         """Returns the default level of a direct update; see `Router.declared_level`."""
-        return self._router.declared_level(parts) if self._hosts.has_crdt_levels else None
+        return self._router.declared_level(parts) if self._hosts.has_write_levels else None
 
     def update(self, caller: CallerId, number: int, update: Update) -> None:
         """Applies a `State.Update`. If the state belongs to an active actor, the update waits in that actor's mailbox.

@@ -186,7 +186,7 @@ class StateMethods(OfBoth[Mode]):
             parent: the actor template, if the entry is the state of one of its instances.
             write: the consistency level: "local", "to(n)", "majority", "majority(min_cap=n,extra=n)" or "all". The
                 default is the level that the entry's actor declares, or else "local". Name the level if this node has
-                no host of the actor, or for a single-writer actor, whose level applies only while it is active here.
+                no host of the actor, or if a single-writer actor declares less than a majority or nothing.
             session: later reads in this session see this update, on any node.
             operation_id: an idempotency key of at most 128 characters. If the outcome is unknown, retry with the same
                 id at the same node, within 10 minutes.

@@ -8,13 +8,13 @@ its hosts have left, so that calls fail with `no_host` instead of `unknown_actor
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from crdtmesh.common.levels import Level
+from crdtmesh.common.levels import Level, LevelKind
 from crdtmesh.crdts import registry
 from crdtmesh.crdts.errors import UnknownType
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.operation_ids import SEPARATOR
 from crdtmesh.runtime.address import ActorAddress, address_of, declared_as
-from crdtmesh.runtime.definition import ActorDefinition, Channel
+from crdtmesh.runtime.definition import OPAQUE_TYPE, ActorDefinition, Channel, StateKind
 from crdtmesh.runtime.errors import RegistrationRefused
 from crdtmesh.runtime.messages import ActorOffer, HostId
 from crdtmesh.runtime.registry.hung_handlers import HungHandlers
@@ -31,8 +31,8 @@ class Hosts:
         self._definitions_max = definitions_max
         # The templates among the definitions.
         self.templates: set[ActorAddress] = set()
-        # Whether a CRDT actor has ever declared a write level. If not, direct updates skip the lookup.
-        self.has_crdt_levels = False
+        # Whether an actor has ever declared a write level. If not, direct updates skip the lookup.
+        self.has_write_levels = False
         self.hung = HungHandlers()
         self._are_finishing = False
         # The hosts of each actor, in the order of their latest registration.
@@ -64,8 +64,8 @@ class Hosts:
             known[definition.address] = definition
             if definition.is_template:
                 self.templates.add(definition.address)
-            if definition.type_name is not None and definition.write_level is not None:
-                self.has_crdt_levels = True
+            if definition.write_level is not None:
+                self.has_write_levels = True
 
     def connect(self, host_id: HostId, definitions: Sequence[ActorDefinition], *, keeps_state: bool) -> Host:
         """Adds a host, or adds definitions to a known host. Call `declare` with the definitions first."""
@@ -144,10 +144,18 @@ class Hosts:
         """
         return None if SEPARATOR in key.key else self.definition(address_of(key.system, key.key))
 
-    def crdt_level(self, key: EntryKey) -> Level | None:
-        """Returns the write level that an actor declares for this entry; None unless the entry is its CRDT state."""
+    def write_level(self, key: EntryKey) -> Level | None:
+        """Returns the write level that an actor declares for this entry; None unless the entry is its state.
+
+        A single-writer actor's level below a majority is ignored, so that it cannot weaken a write under a ballot.
+        """
         definition = self.definition_of_state(key)
-        return definition.write_level if definition is not None and definition.type_name == key.type_name else None
+        if definition is None or definition.write_level is None:
+            return None
+        level = definition.write_level
+        if definition.state is StateKind.OPAQUE and key.type_name == OPAQUE_TYPE:
+            return level if level.kind in (LevelKind.MAJORITY, LevelKind.ALL) else None
+        return level if definition.type_name == key.type_name else None
 
     def declared(self, address: ActorAddress) -> list[tuple[HostId, ActorDefinition]]:
         """Returns each host that declares an actor, with its definition, in the order of latest registration."""

@@ -268,8 +268,8 @@ class Router:
         return any(str(turn.number) in waiting for turn in blocking)
 
     def declared_level(self, parts: Sequence[Part]) -> Level | None:
-        """Returns the level that the CRDT actors of an update's entries declare, active or not; None if none does."""
-        declared = [self._hosts.crdt_level(key) for key, _ in parts]
+        """Returns the level that the actors of an update's entries declare, active or not; None if none does."""
+        declared = [self._hosts.write_level(key) for key, _ in parts]
         levels = [level for level in declared if level is not None]
         if not levels:
             return None

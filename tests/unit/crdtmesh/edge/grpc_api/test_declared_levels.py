@@ -1,4 +1,4 @@
-"""A direct update of a CRDT actor's state waits for the level that the actor declares, even if it is not active."""
+"""A direct update of an actor's state waits for the level that the actor declares, even if it is not active."""
 
 import pytest
 
@@ -16,6 +16,29 @@ class Sales:
     @action
     def add(self, ctx: Context) -> None:
         ctx.state.increment(1)
+
+
+@system.actor("prices", unnamed=True, state=dict, write="all")
+class Prices:
+    @action
+    def put(self, ctx: Context[dict]) -> None:
+        ctx.state["net"] = 1
+
+
+@pytest.mark.slow
+@simulated(system, seeds=[1])
+async def test_update_of_an_inactive_single_writer_actor_waits_for_all_voters(cluster: SimulatedCluster) -> None:
+    await cluster.client("n1").invoke("shop", "milk", "put", parent="prices")
+    edit = Operation("set", ({"net": 2},))
+    await cluster.client("n2").state.update("shop", "tea", "LWWRegister", edit, parent="prices")
+    cluster.partition("n3")
+
+    for node in ("n1", "n2"):
+        state = cluster.client(node, timeout=3).state
+        for name in ("milk", "tea"):
+            with pytest.raises(CallTimeout, match="2 of 3 voters"):
+                await state.update("shop", name, "LWWRegister", edit, parent="prices")
+            await state.update("shop", name, "LWWRegister", edit, parent="prices", write="majority")
 
 
 @pytest.mark.slow
