@@ -11,7 +11,7 @@ postponed meanwhile. If it finds no majority, it removes the calls that it has, 
 
 A turn's cancellation is an outbox call that names the keys to remove (`turns.outbox_calls`), so it takes effect only if
 the turn does. The node that wrote the cancellation executes it at once. If the cancellation is still stored after a
-pause, any other node executes it.
+pause, any other node executes it. Calls that could start during that pause are removed by every node at once.
 """
 
 from collections.abc import Iterable
@@ -25,7 +25,8 @@ from crdtmesh.runtime.durable.dispatcher import Dispatcher
 from crdtmesh.runtime.durable.jobs.records import DROPPED
 from crdtmesh.runtime.durable.jobs.reply_actions import answer_submission
 from crdtmesh.runtime.durable.own_work import is_own
-from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
+from crdtmesh.runtime.durable.retry import MS_NS
+from crdtmesh.runtime.durable.scheduled_calls import RECHECK_NS, ScheduledCalls
 from crdtmesh.runtime.durable.shared_calls import SharedCalls
 from crdtmesh.runtime.durable.task import ScheduledCall, due_time_of
 from crdtmesh.runtime.registry.kernel import Kernel
@@ -96,5 +97,18 @@ class Cancellation:
     def carry_out(self, request: ScheduledCall) -> None:
         """Executes a cancellation that an actor's turn has requested: removes the named calls, then the request."""
         with suppress(ReplicationError):  # this node is read-only, so another node executes the cancellation
-            calls = [call for call in map(self._calls.find, cancelled_keys(request.payload)) if call is not None]
-            self.remove([*[call.key for call in calls if call.call_id], request.key])
+            self.remove([*self._named_by(request), request.key])
+
+    def remove_imminent(self, request: ScheduledCall) -> None:
+        """Removes the calls of another node's cancellation that could start before this node checks it again.
+
+        The writer may have crashed after its reply. The request stays, because it may name calls that are not here.
+        """
+        until_ms = self._kernel.agreed_ms + RECHECK_NS // MS_NS + FAR_MS
+        with suppress(ReplicationError):  # this node is read-only
+            self.remove([key for key in self._named_by(request) if due_time_of(key) <= until_ms])
+
+    def _named_by(self, request: ScheduledCall) -> list[EntryKey]:
+        """Returns the keys of the stored calls that a turn's cancellation names."""
+        calls = map(self._calls.find, cancelled_keys(request.payload))
+        return [call.key for call in calls if call is not None and call.call_id]

@@ -505,6 +505,7 @@ class Scheduler:
         if is_writer or (request.key in self._deferred and self._kernel.lease.may_run_own_work):
             self.cancellation.carry_out(request)
         else:
+            self.cancellation.remove_imminent(request)
             self._deferred.add(request.key)
             self.schedules.schedule_after(request.key, now_ns=self._kernel.now_ns)
 

@@ -46,7 +46,8 @@ def test_turn_replaces_or_cancels_the_call_of_a_turn_in_the_same_batch(source, a
     assert expected == [turn.payload for turn in host.take()]
 
 
-def test_cancellation_that_was_stored_during_a_shutdown_precedes_the_overdue_call():
+@pytest.mark.parametrize("is_writer", [True, False])
+def test_cancellation_that_was_stored_during_a_shutdown_precedes_the_overdue_call(is_writer):
     node = agreeing()
     host = node.connect()
     node.call(ECHO, "echo", extra=later(node, 1_000))
@@ -56,7 +57,7 @@ def test_cancellation_that_was_stored_during_a_shutdown_precedes_the_overdue_cal
     earlier_run = node.replica.replica_id
     node.replica.renew_replica_id(b"second run".ljust(16))
     restart(node)
-    node.runtime.remember_runs([earlier_run])
+    node.runtime.remember_runs([earlier_run] if is_writer else [])
     host = node.connect()
     after(node, 2_000)
     assert [] == host.take()
