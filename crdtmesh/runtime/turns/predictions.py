@@ -32,7 +32,7 @@ def unforeseen_parts(type_name: str, store: Any, operations: Sequence[Operation]
         InvalidOperation: a key or path is invalid, so the operations would be refused anyway.
     """
     if type_name in MIXED_MAPS:
-        unsure = [each for each in operations if each.name == "update" and not _stays(each.arguments)]
+        unsure = _unforeseen_updates(operations)
     elif type_name == "TwoPhaseSet":
         unsure = [each for each in operations if each.name == "add"]
     elif isinstance(store, Facts):
@@ -40,6 +40,24 @@ def unforeseen_parts(type_name: str, store: Any, operations: Sequence[Operation]
     else:
         return WHOLE if operations and type_name in _UNPREDICTABLE_TYPES else ()
     return [divisible(type_name).part_name(each.arguments[0]) for each in unsure if each.arguments]
+
+
+def _unforeseen_updates(operations: Sequence[Operation]) -> list[Operation]:
+    """Returns the updates of a nested map that may empty their key, or that follow a removal.
+
+    After a removal, a handler may update a value that it read earlier, which is no longer part of the host's copy.
+    """
+    unsure: list[Operation] = []
+    removed: set[str] = set()
+    is_cleared = False
+    for operation in operations:
+        if not operation.arguments:
+            is_cleared = True
+        elif operation.name != "update":
+            removed.add(str(operation.arguments[0]))
+        elif is_cleared or str(operation.arguments[0]) in removed or not _stays(operation.arguments):
+            unsure.append(operation)
+    return unsure
 
 
 def _stays(arguments: Sequence[PlainValue]) -> bool:

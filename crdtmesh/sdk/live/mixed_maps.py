@@ -10,6 +10,7 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.errors import shorten
 from crdtmesh.sdk.errors import invalid_operation
+from crdtmesh.sdk.live import pitfalls
 from crdtmesh.sdk.live.base import FixedDict, LiveState, normal
 from crdtmesh.sdk.live.entries import KeyedEntries
 from crdtmesh.sdk.live.keyed import require_text
@@ -94,6 +95,11 @@ class MixedMap(KeyedEntries[Mapping[str, LiveState]]):
         children = self._value.get(key, {})
         if child.type_name not in children:
             children = {**children, child.type_name: self._empty[key][child.type_name]}
+        if children[child.type_name] is not child:
+            pitfalls.warn(
+                "this value was read before its key was removed, so the map shows the change only after the turn; "
+                "read ctx.state[key, type] again after a removal"
+            )
         self._record("update", key, child.type_name, operation.name, *operation.arguments)
         self._value[key] = children
         if not child._operations:
@@ -118,13 +124,13 @@ class RemovedWithKey(MixedMap):
         """Removes a key and everything that this node has seen under it. An absent key is ignored."""
         if key in self:
             self._record("remove", key)
-        self._forget(key)
+            self._forget(key)
 
     def clear(self) -> None:
         """Removes all keys that this node has seen."""
         if self._value:
             self._record("clear")
-        self._forget_all()
+            self._forget_all()
 
 
 class ORMap(RemovedWithKey):
