@@ -33,7 +33,7 @@ type cell struct {
 	queue  []task
 	isBusy bool
 
-	isTested bool // by a TestActor, whose test may hold parts of the state
+	isTested bool // by a TestActor, whose test may edit the state between turns
 }
 
 // queueKeptMax is the largest queue capacity that is kept for reuse.
@@ -208,7 +208,9 @@ func (c *cell) do(next *task, handle *handler) error {
 	}
 	opaque, isOpaque := c.state.(opaqueState)
 	if isOpaque {
-		opaque.warnIfShared()
+		if !c.isTested {
+			opaque.warnIfShared()
+		}
 		if err := opaque.begin(); err != nil {
 			return unreadable{fmt.Errorf("%w (actor %s/%s)", err, c.id.GetSystem(), c.id.GetName())}
 		}
@@ -247,7 +249,7 @@ func (c *cell) do(next *task, handle *handler) error {
 	}
 	c.state.commit()
 	if isOpaque && !done.deletes && !c.isTested && !c.definition.hasStreams() {
-		opaque.unshare()
+		opaque.unshareTags()
 	}
 	c.succeededTurn = next.turn
 	c.isDeleted = done.deletes

@@ -31,7 +31,6 @@ type Opaque[T any] struct {
 	nextKnown  []byte // nextText, as this release encodes it
 	rewritten  []byte // what the turn stores even if it changes nothing: a migration, or a generated value
 	isUnloaded bool
-	isCopied   bool // unshare copies Value after each turn
 	turnCount  uint
 }
 
@@ -215,7 +214,7 @@ func (o *Opaque[T]) rollBack() { o.isUnloaded, o.nextText = true, nil }
 // opaqueState has the methods that the host needs for an Opaque, in addition to those of State.
 type opaqueState interface {
 	handlerState() []byte
-	unshare()
+	unshareTags()
 	warnIfShared()
 	loadOpaque(state *wire.ActorState)
 	addUpcasters(upcasters []Upcaster)

@@ -17,45 +17,63 @@ func runUnsharedTurn[T any](t *testing.T, state *Opaque[T], handle func()) {
 		t.Fatal(err)
 	}
 	state.commit()
-	state.unshare()
+	state.unshareTags()
 }
 
-func TestEditDoesNotChangeAVariableThatAnEarlierTurnAssigned(t *testing.T) {
-	type cart struct {
-		Lines map[string][]*int
-		Extra any
-		At    time.Time
-	}
-	count, extra, tags := 0, []byte{0}, map[string]string{}
-	state := Own[cart]()
-	runUnsharedTurn(t, state, func() {
-		state.Value = cart{map[string][]*int{"tea": {&count}}, extra, time.Unix(1, 0)}
-		state.Tags = tags
-	})
-	runUnsharedTurn(t, state, func() {
-		*state.Value.Lines["tea"][0]++
-		state.Value.Extra.([]byte)[0]++
-		state.Tags["owner"] = "ann"
-	})
-	if found := fmt.Sprint(count, extra, tags); found != "0 [0] map[]" {
-		t.Errorf("expected unchanged variables, got %s", found)
+func TestEditDoesNotChangeTagsThatAnEarlierTurnAssigned(t *testing.T) {
+	tags := map[string]string{}
+	state := Own[int]()
+	runUnsharedTurn(t, state, func() { state.Tags = tags })
+	runUnsharedTurn(t, state, func() { state.Tags["owner"] = "ann" })
+	if len(tags) != 0 {
+		t.Errorf("expected an unchanged variable, got %v", tags)
 	}
 }
 
-func TestStateWithAnIndexIsNotCopiedAndWarnsOfAnOutsideEdit(t *testing.T) {
+func TestTwoFieldsKeepPointingAtOneObject(t *testing.T) {
+	count := 0
+	state := Own[struct{ First, Current *int }]()
+	runUnsharedTurn(t, state, func() { state.Value.First, state.Value.Current = &count, &count })
+	runUnsharedTurn(t, state, func() { *state.Value.Current++ })
+	if string(state.text) != `{"First":1,"Current":1}` {
+		t.Errorf("expected 1 in both fields, got %s", state.text)
+	}
+}
+
+type varyingFormat int
+
+func (v *varyingFormat) MarshalJSON() ([]byte, error) {
+	*v++
+	return fmt.Append(nil, *v), nil
+}
+
+func TestStateWhoseEncodingVariesGetsNoWarning(t *testing.T) {
+	warned.Clear()
+	before := warnedCount.Load()
+	state := Own[struct{ Parts []varyingFormat }]()
+	for range 2 {
+		runUnsharedTurn(t, state, func() { state.Value.Parts = []varyingFormat{0} })
+	}
+	if warnedCount.Load() != before {
+		t.Error("expected no warning")
+	}
+}
+
+func TestStateWarnsOfAnOutsideEdit(t *testing.T) {
 	type cart struct {
 		Counts []int
 		Last   *int `json:"-"`
+		At     time.Time
 	}
 	warned.Clear()
 	before := warnedCount.Load()
 	counts := []int{0}
 	state := Own[cart]()
-	runUnsharedTurn(t, state, func() { state.Value = cart{counts, &counts[0]} })
+	runUnsharedTurn(t, state, func() { state.Value = cart{counts, &counts[0], time.Unix(0, 0).UTC()} })
 	for range 2 {
 		runUnsharedTurn(t, state, func() { *state.Value.Last++ })
 	}
-	if string(state.text) != `{"Counts":[2]}` {
+	if string(state.text) != `{"Counts":[2],"At":"1970-01-01T00:00:00Z"}` {
 		t.Errorf("expected the count 2, got %s", state.text)
 	}
 	if warnedCount.Load() != before {
