@@ -313,7 +313,7 @@ actor.reply_repeated
   > Check the publisher's state. Send such results with `ctx.effect(..., keep=True)`.
 
 actor.topic_moved
-    A release has moved a topic to another method. Its waiting messages still run the old method, `action`.
+    A release has moved a topic to another method. Its waiting messages still need the old method, `action`.
   > Check the actor's state. Let the old method handle that topic's messages until its backlog is empty.
 
 actor.submission_skipped

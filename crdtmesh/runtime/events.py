@@ -152,7 +152,7 @@ class EffectsDropped(NamedTuple):
 
 
 class TopicMoved(NamedTuple):
-    """A release has moved a topic away from `action`, which still exists and so gets the messages that wait for it."""
+    """A release has moved a topic away from `action`, and no other action takes the messages that wait for it."""
 
     actor: ActorAddress
     action: str

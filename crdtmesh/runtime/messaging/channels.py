@@ -399,13 +399,12 @@ class Channels:
             sets.change(actor, topic, add=wanted, remove=ended)
 
     def _report_moves(self, actor: ActorAddress, ended: list[str]) -> None:
-        """Warns once of each declared action that has lost a topic, but still gets its waiting messages."""
-        offer = self._instances.described(declared_as(actor))
+        """Warns once of each action that has lost a topic, if no other action takes its waiting messages."""
         for stored in ended:
             action = stored or DEFAULT_ACTION
             event = TopicMoved(declared_as(actor), action)
-            is_declared = offer is not None and action in offer.actions
-            if is_declared and self.has_backlog(Group(actor, action)) and event not in self._reported_moves:
+            group = Group(actor, action)
+            if self.has_backlog(group) and self.current_action(group) == action and event not in self._reported_moves:
                 self._reported_moves.add(event)
                 self._kernel.emit(event)
 

@@ -249,3 +249,13 @@ def test_node_warns_if_the_backlog_of_a_moved_topic_runs_its_old_method(kind, ba
     assert [[("handle", number) for number in backlog]] == consume([host], lambda: node.advance(25), 3)
     warnings = [event for event in node.events if isinstance(event, TopicMoved)]
     assert [TopicMoved(BILLS, "handle")] * len(backlog) == warnings
+
+
+@pytest.mark.parametrize(("of_returns", "warns"), [("book", False), ("refund", True)], ids=["renamed", "split"])
+def test_node_warns_if_no_method_takes_the_backlog_of_a_removed_method(of_returns, warns):
+    node = keeping()
+    node.lose(node.connect(with_returns(["handle"], "handle", Kind.NAMED)))
+    send(node, 0)
+    node.connect(with_returns(["book"], of_returns, Kind.NAMED))
+    node.advance(25)
+    assert warns == any(isinstance(event, TopicMoved) for event in node.events)
