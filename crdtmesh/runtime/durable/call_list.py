@@ -8,6 +8,7 @@ and timers exist only in the memory of their node. A list therefore includes wha
 import sys
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
+from functools import partial
 from heapq import nsmallest
 from itertools import chain, islice
 from typing import Any, Final, NamedTuple
@@ -30,7 +31,6 @@ from crdtmesh.runtime.durable.projections import id_of as stuck_id
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
 from crdtmesh.runtime.durable.task import ScheduledCall, time_of
 from crdtmesh.runtime.durable.timers import Timers
-from crdtmesh.runtime.messaging.message_blocks import block_of, group_of
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.pauses import Selector
 from crdtmesh.runtime.state.durable_calls import NOTHING, CallKind
@@ -293,10 +293,7 @@ class CallList:
         if selection.phase not in ("", WAITING, RUNNING):
             return []
         keys = [(time_of(key), key) for key, indexed in self._index.items() if selection.matches(*indexed[:3])]
-        for at_ms, key in self._messages.keys(MESSAGES_LISTED_MAX):
-            group = group_of(block_of(key)[0])
-            if group is not None and selection.matches(CallKind.MESSAGE, group.actor, group.action):
-                keys.append((at_ms, key))
+        keys += self._messages.keys(MESSAGES_LISTED_MAX, partial(selection.matches, CallKind.MESSAGE))
         if selection.phase:
             return [item for item in keys if self._is_running(item[1], report) is (selection.phase == RUNNING)]
         return keys

@@ -412,12 +412,14 @@ class DurableMessages:
     def _problem(self, actor: ActorAddress) -> str:
         return "" if self.has_host(actor) else "no host or reader is connected"
 
-    def keys(self, most: int) -> list[tuple[int, EntryKey]]:
-        """Returns the publish times and keys of up to `most` messages from the oldest blocks. Sorts all blocks."""
+    def keys(self, most: int, matches: Callable[[ActorAddress, str], bool] | None = None) -> list[tuple[int, EntryKey]]:
+        """Returns the publish times and keys of up to `most` messages from the oldest blocks. Sorts all blocks.
+
+        With `matches`, only the messages of the matching consumer groups count.
+        """
         found: list[tuple[int, EntryKey]] = []
-        blocks = [
-            (size[0], block, each.group) for each in self._backlogs.values() for block, size in each.blocks.items()
-        ]
+        backlogs = [each for each in self._backlogs.values() if matches is None or matches(*each.group)]
+        blocks = [(size[0], block, each.group) for each in backlogs for block, size in each.blocks.items()]
         for _, block, group in sorted(blocks):
             if len(found) >= most:
                 break
