@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import base64
-from collections import Counter
 from collections.abc import Awaitable, Callable, Coroutine
 from datetime import UTC, datetime
 from typing import Any, Final
@@ -16,7 +15,7 @@ from typing import Any, Final
 from crdtmesh.common.entry_keys import split_entry_key
 from crdtmesh.crdts.errors import CrdtError
 from crdtmesh.sdk.client.client import Client
-from crdtmesh.sdk.client.kept_calls import KeptCall, KeptCalls, kept_calls_of
+from crdtmesh.sdk.client.kept_calls import KeptCall, kept_calls_of
 from crdtmesh.sdk.entries.history import history_pages
 from crdtmesh.sdk.entries.json_values import payload_json, shown
 from crdtmesh.sdk.entries.tables import CALLS, EVENTS, Tables
@@ -37,9 +36,6 @@ _YEAR_9999_MS: Final = 253_402_300_799_000
 
 CALLS_MAX: Final = 10_000
 """The most calls that a node lists in one response."""
-
-# A node lists at most this many durable messages, and as many timers and stuck events. Its total omits the others.
-_KIND_ROWS_MAX: Final = 1_000
 
 _CALLS_TRUNCATED: Final = (
     "the table calls may lack rows, because the cluster has more work than a node lists at once; count the work with "
@@ -119,7 +115,7 @@ class Journals:
                 raise
             return
         # Further pages are not read, because each makes the node decode all earlier rows in one step.
-        self.warnings = [_CALLS_TRUNCATED] if _may_be_truncated(found) else []
+        self.warnings = [_CALLS_TRUNCATED] if found.may_be_truncated() else []
         calls = [_call_row(call) for call in found.calls if call.system == self._system]
         if calls != self._calls:
             await self._lock()
@@ -166,13 +162,6 @@ class Journals:
                 self._tables.add(EVENTS, [_event_row(name, template, event) for event in page.events])
                 self._places[key] = life, page.events[-1].place
         return None
-
-
-def _may_be_truncated(listed: KeptCalls) -> bool:
-    if len(listed.calls) < listed.total:
-        return True
-    pending = Counter(call.kind for call in listed.calls if call.phase != "given up")
-    return max(pending["message"], pending["timer"] + pending["event"]) >= _KIND_ROWS_MAX
 
 
 def _call_row(call: KeptCall) -> tuple[Any, ...]:

@@ -4,10 +4,11 @@
 from __future__ import annotations
 
 import logging
+from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple, TypeVar
 
 from crdtmesh.common.durations import Duration
 from crdtmesh.sdk.actors.effects import invocation
@@ -21,6 +22,11 @@ from crdtmesh.wire import payloads
 from crdtmesh.wire.gen.crdtmesh.v1 import kept_calls_pb2 as pb
 
 Mode = TypeVar("Mode")
+
+_PAGE_ROWS: Final = 10_000
+
+# A node lists at most this many durable messages, and as many timers and stuck events. Its total omits the others.
+_KIND_ROWS_MAX: Final = 1_000
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -70,6 +76,13 @@ class KeptCalls(NamedTuple):
     calls: list[KeptCall]
     total: int
     may_change: bool
+
+    def may_be_truncated(self) -> bool:
+        """Whether the cluster may have more work than `calls`, even if `total` does not count it."""
+        if len(self.calls) < self.total:
+            return True
+        pending = Counter(call.kind for call in self.calls if call.phase != "given up")
+        return max(pending["message"], pending["timer"] + pending["event"]) >= _KIND_ROWS_MAX
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -237,6 +250,17 @@ async def kept_calls_of(unary: Unary, limit: int, timeout: Duration | None) -> K
     """Lists the durable calls."""
     response = await unary("Actors.KeptCalls", pb.ListKeptCallsRequest(limit=limit), timeout)
     return KeptCalls([read_call(call) for call in response.calls], response.count, response.may_change)
+
+
+async def dead_and_next_calls(unary: Unary) -> list[KeptCall]:
+    """Returns all dead letters, followed by at least one page of the work that is due next."""
+    calls: list[KeptCall] = []
+    while True:
+        page = await list_page(unary, pb.ListKeptCallsRequest(limit=_PAGE_ROWS, offset=len(calls)), None)
+        calls += map(read_call, page.calls)
+        has_dead_letters = any(call.phase == "given up" for call in page.calls)
+        if len(calls) >= page.count or not has_dead_letters:
+            return calls
 
 
 async def change_pause(unary: Unary, method: str, selector: pb.WorkSelector, timeout: Duration | None) -> PauseResult:

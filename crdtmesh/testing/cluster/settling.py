@@ -9,7 +9,7 @@ from crdtmesh.node.node import Node
 from crdtmesh.node.rights.counter_rights import replica_ids_of
 from crdtmesh.replication.levels import MAJORITY
 from crdtmesh.sdk.client.client import Client
-from crdtmesh.sdk.client.kept_calls import KeptCall
+from crdtmesh.sdk.client.kept_calls import KeptCall, dead_and_next_calls
 from crdtmesh.sdk.errors import CallError
 from crdtmesh.sdk.transport.in_process import polling
 from crdtmesh.testing.cluster.deployment import Deployment
@@ -24,7 +24,6 @@ _START_S_MAX: Final = 120
 _SETTLE_POLL_S: Final = 1
 _SETTLE_S_MAX: Final = 600
 _RETRY_MS_MAX: Final = 60_000
-_LISTED_MAX: Final = 10_000
 
 
 async def start_all(simulation: Simulation, deployment: Deployment) -> None:
@@ -119,7 +118,7 @@ async def _listed(
     async def ask(node: str) -> None:
         with polling(), contextlib.suppress(CallError):
             async with client_of(node) as client:
-                lists.append(await client.kept_calls(limit=_LISTED_MAX))
+                lists.append(await dead_and_next_calls(client.unary))
 
     await asyncio.gather(*(ask(node) for node in simulation.names if deployment.is_working(node)))
     found = list({(call.id, call.phase): call for calls in lists for call in calls}.values())

@@ -13,7 +13,7 @@ from crdtmesh.common.durations import Duration, seconds
 from crdtmesh.edge.grpc_api.host_stream import HostStream
 from crdtmesh.sdk.actors.system import System
 from crdtmesh.sdk.client.client import Client
-from crdtmesh.sdk.client.kept_calls import KeptCall
+from crdtmesh.sdk.client.kept_calls import KeptCall, dead_and_next_calls
 from crdtmesh.sdk.host.calls import HostCalls
 from crdtmesh.sdk.host.host_session import HostSession
 from crdtmesh.sdk.host.lifespan import lifespan_of
@@ -84,7 +84,7 @@ class SystemKit(Client):
     async def dead_letters(self) -> list[KeptCall]:
         """Settles, and returns the calls, jobs and messages that failed for the last time in the past week."""
         await self.settle()
-        return [call for call in await self.kept_calls() if call.phase == "given up"]
+        return [call for call in await dead_and_next_calls(self.unary) if call.phase == "given up"]
 
     async def _await_handlers(self) -> None:
         polls = 0
