@@ -30,6 +30,14 @@ IDS_PER_REQUEST: Final = 1_000
 _DRY_RUN_ROWS: Final = 20
 _ARGUMENT_CHARS_MAX: Final = 40
 
+_TRUNCATED: Final = (
+    "warning: the list may lack rows, because it has at most 1,000 durable messages, and 1,000 timers of each node; "
+    "list all messages with --actor or --system"
+)
+_DROP_HINT: Final = (
+    " (an id finds only the 1,000 oldest durable messages; drop others with --actor and --phase waiting)"
+)
+
 _HEAD: Final = ("ID", "KIND", "PHASE", "CALL", "PARENT", "AT", "AGAIN", "BY", "REASON")
 
 
@@ -57,7 +65,10 @@ async def list_calls(client: Client, *, output: str, limit: int, **selected: Any
     if any(selection):
         calls, total = await _selected_calls(client, selection, limit, output)
     else:
-        calls, total, _ = await kept_calls_of(client.unary, limit, None)
+        listed = await kept_calls_of(client.unary, limit, None)
+        calls, total = listed.calls, listed.total
+        if len(calls) >= total and listed.may_be_truncated():
+            echo(_TRUNCATED, err=True)
     await message_fields(client).add([call.argument for call in calls])
     if output == "json":
         more = {"has_more": True} if len(calls) < total else {}
@@ -252,4 +263,5 @@ def _tell(done: str, ids: tuple[str, ...], found: list[bool], output: str) -> No
     elif len(missing) < len(ids):
         click.echo(f"{done} {len(ids) - len(missing)}")
     if missing:
-        fail(f"no such call: {', '.join(missing)}; crdtmesh calls lists them", output=output)
+        hint = _DROP_HINT if done == "dropped" else ""
+        fail(f"no such call: {', '.join(missing)}; crdtmesh calls lists them{hint}", output=output)
