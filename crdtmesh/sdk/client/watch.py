@@ -33,14 +33,6 @@ _REPEAT_WARNING: Final = (
     "store a token, with the effects of its events, only when it changes"
 )
 
-_EDIT_WARNING: Final = (
-    "a large watched set or map was edited by its reader, and later events may have shown that edit; "
-    "edit copy.deepcopy(event.value) instead"
-)
-
-# The average number of elements that an event may compare to find a reader's edits. They take about 0.1 ms.
-_COMPARED_PER_EVENT_MAX: Final = 1_000
-
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SetChange:
@@ -222,24 +214,18 @@ class _Collection:
 class _GuardedCollection:
     """A watched set or map whose reader may edit its value. A private copy undoes such edits before the next change.
 
-    Comparing with that copy is much cheaper than copying the whole value for each event. A large value is compared at
-    its first change and then at intervals, until an edit is found. From then on it is compared at every change.
+    Comparing with that copy is much cheaper than copying the whole value for each event.
     """
 
-    __slots__ = ("_is_edited", "_private", "_shown", "_skips", "_skips_max")
+    __slots__ = ("_private", "_shown")
 
     def __init__(self, value: PlainValue) -> None:
         self._shown = _Collection(value)
         self._private = _Collection(_copied(value))
-        self._is_edited = False
-        self._skips = 0  # changes since the last comparison
-        self._skips_max = 0
 
     def complete(self, event: WatchEvent, change: SetChange | MapChange) -> WatchEvent:
-        if self._is_edited or self._skips == self._skips_max:
-            self._undo_edits()
-        else:
-            self._skips += 1
+        if self._shown.value != self._private.value:
+            self._shown = _Collection(_copied(self._private.value))
         before = self._shown.value
         self._shown.apply(change)
         private_change = replace(change, added=_copied(change.added))
@@ -247,17 +233,6 @@ class _GuardedCollection:
             private_change = replace(private_change, changed=_copied(private_change.changed))
         self._private.apply(private_change)
         return replace(event, value=self._shown.value, old_value=before)
-
-    def _undo_edits(self) -> None:
-        stored = self._private.value
-        if self._shown.value != stored:
-            self._shown = _Collection(_copied(stored))
-            self._is_edited = True
-            if self._skips:
-                warn_once(_EDIT_WARNING)
-        size = len(stored) if isinstance(stored, (Mapping, tuple)) else 0
-        self._skips = 0
-        self._skips_max = size // _COMPARED_PER_EVENT_MAX
 
 
 def _copied(value: Any) -> Any:

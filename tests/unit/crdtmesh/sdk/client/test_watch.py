@@ -220,16 +220,3 @@ def test_reader_that_edits_an_element_does_not_keep_it_in_the_set() -> None:
     first.value[0]["seen"] = True
     second = shown.complete(WatchEvent(kind="changed", change=SetChange(removed=({"id": 1},))))
     assert second.value == ()
-
-
-@pytest.mark.parametrize(("first_edit", "warns"), [(0, False), (1, True)])
-def test_edits_of_a_large_map_are_undone_with_a_warning_if_an_event_showed_them(first_edit, warns, caplog) -> None:
-    warn_once.cache_clear()
-    shown = _Shown()
-    event = shown.complete(WatchEvent(kind="present", value={str(key): {"cents": 500} for key in range(2_000)}))
-    for number in range(5):
-        if number >= first_edit:
-            event.value["0"]["cents"] /= 100
-        event = shown.complete(WatchEvent(kind="changed", change=MapChange(added={f"new {number}": 1})))
-    assert {"cents": 500} == event.value["0"]
-    assert warns == ("deepcopy" in caplog.text)
