@@ -2,6 +2,7 @@
 
 import asyncio
 from collections import Counter
+from datetime import UTC, datetime
 
 from crdtmesh.sdk import Retry, System, action, follows, listens, timer
 from crdtmesh.testing.cluster.runs import play
@@ -57,6 +58,17 @@ class Called:
             ctx.effect(ctx.actor, "note", "reminder", delay=1, call_id=f"reminder-{ctx.actor}")
 
     @action
+    def cancel_reminder(self, ctx):
+        ctx.cancel_call(f"reminder-{ctx.actor}")
+
+    @action(retry=Retry(attempts=3, backoff="100ms"))
+    def set_deadline(self, ctx, at_s: float):
+        call_id = f"deadline-{ctx.actor}"
+        ctx.cancel_call(call_id)
+        ctx.effect(ctx.actor, "note", "deadline", at=datetime.fromtimestamp(at_s, UTC), call_id=call_id)
+        return ctx.pipe("worker", "fail_first", ctx.actor)  # a stateless turn then runs again
+
+    @action
     def pipe(self, ctx, text: str):
         return ctx.pipe("worker", "echo", text.upper())
 
@@ -87,6 +99,12 @@ class Worker:
     @listens("questions")
     def echo(self, ctx, text: str):
         return text
+
+    @action
+    def fail_first(self, ctx, source: str):
+        RUNS[source, "pipe attempt"] += 1
+        if RUNS[source, "pipe attempt"] == 1:
+            raise ConnectionError
 
     @action
     def pipe_to(self, ctx, name: str, parent: str):

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import re
+import time
 
 import pytest
 
@@ -57,6 +58,13 @@ async def delayed_call(actor):
 async def outbox_call(actor):
     await actor.invoke("remind")
     await expect_runs(actor, "reminder")
+
+    await actor.invoke("remind")
+    await actor.invoke("cancel_reminder")
+    await expect_runs(actor, "reminder")
+
+    await actor.request("send", "set_deadline", time.time() + 2, delay=0)
+    await expect_runs(actor, "deadline")
 
 
 @checks(Feature.ROUTE)

@@ -115,12 +115,7 @@ class OutboxCalls:
         if not turn.outbox_calls:
             kept = [pair for pair in enumerate(workflow.effects) if pair[1].scheduled_ms]
             self._kernel.replica.mark_outbox_calls()
-            calls: list[DurableCall] = []
-            for number, effect in kept:
-                if CALL_ID_METADATA in effect.metadata:
-                    calls = self._cancelling(turn, number, effect, calls, state)
-                if effect.action != CANCEL_ACTION:
-                    calls.append(self._durable_call(turn, number, effect))
+            calls = self._durable_calls(turn, kept, state)
             if any(CALL_ID_METADATA in effect.metadata for _, effect in kept):
                 for call in calls:  # the next turn in the same batch of results may replace or cancel the call
                     self._index.changed(call.part(state)[0], is_stored=True)
@@ -279,15 +274,41 @@ class OutboxCalls:
         turn.outbox_calls += (DurableCall(now_ms, mark_if_immediate(name, now_ms, now_ms=now_ms), call),)
         turn.workflow = workflow._replace(route=None)
 
+    def _durable_calls(self, turn: Turn, effects: list[tuple[int, Invocation]], state: EntryKey) -> list[DurableCall]:
+        """Returns the calls and cancellations for a turn's durable effects, which are paired with their indices."""
+        requested: dict[int, DurableCall] = {}
+        last_by_id: dict[tuple[str, str], int] = {}
+        for number, effect in effects:
+            if effect.action != CANCEL_ACTION:
+                requested[number] = self._durable_call(turn, number, effect)
+            if CALL_ID_METADATA in effect.metadata:
+                last_by_id[_system_and_call_id(turn, effect)] = number
+        own_keys = {requested[number].part(state)[0] for number in last_by_id.values() if number in requested}
+        calls: list[DurableCall] = []
+        for number, effect in effects:
+            if CALL_ID_METADATA in effect.metadata:
+                calls = self._cancelling(turn, number, effect, calls, state, own_keys=own_keys)
+            if number in requested:
+                calls.append(requested[number])
+        return calls
+
     def _cancelling(
-        self, turn: Turn, number: int, effect: Invocation, calls: list[DurableCall], state: EntryKey
+        self,
+        turn: Turn,
+        number: int,
+        effect: Invocation,
+        calls: list[DurableCall],
+        state: EntryKey,
+        *,
+        own_keys: set[EntryKey],
     ) -> list[DurableCall]:
         """Cancels the durable calls that have the same caller-chosen id as `effect`. Returns the turn's new outbox.
 
         Matching calls of this turn are removed from `calls`. If matching calls are already stored, a `CANCEL_COMMAND`
-        for them is appended.
+        for them is appended. It omits `own_keys`, the keys that this turn writes: a retried turn writes the same key
+        if its call has a fixed due time, and would otherwise cancel that call.
         """
-        system, call_id = effect.actor.system or turn.actor.system, effect.metadata[CALL_ID_METADATA]
+        system, call_id = _system_and_call_id(turn, effect)
         calls = [call for call in calls if not is_named(call, system, call_id)]
         keys = self._index.named(system, call_id)
         entry = self._kernel.replica.written(state) if state.type_name == OPAQUE_TYPE else None
@@ -300,6 +321,7 @@ class OutboxCalls:
         # call's normal completion removes that record.
         if extra is not None and extra.guard is not None:
             keys = [key for key in keys if pin_of(key) != extra.guard.pin]
+        keys = [key for key in keys if key not in own_keys]
         if not keys:
             return calls
         nobody, payload = ActorAddress(system, ""), encode([list(key) for key in keys])
@@ -357,6 +379,10 @@ class OutboxCalls:
         if extra is not None and (scope := extra.metadata.get(SCOPE_METADATA)):
             operation = f"{operation}\0{scope}"
         return turn_name(turn.actor, operation)
+
+
+def _system_and_call_id(turn: Turn, effect: Invocation) -> tuple[str, str]:
+    return effect.actor.system or turn.actor.system, effect.metadata[CALL_ID_METADATA]
 
 
 def _state_bytes(turn: Turn, changes: Operations) -> int:
