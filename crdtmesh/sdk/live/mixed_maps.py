@@ -97,8 +97,8 @@ class MixedMap(KeyedEntries[Mapping[str, LiveState]]):
             children = {**children, child.type_name: self._empty[key][child.type_name]}
         if children[child.type_name] is not child:
             pitfalls.warn(
-                "this value was read before its key was removed, so the map shows the change only after the turn; "
-                "read ctx.state[key, type] again after a removal"
+                "this value was read before its key was removed, or is a shallow copy, so the change is stored "
+                "but not visible in ctx.state; read ctx.state[key, type] again after a removal, and copy its `value`"
             )
         self._record("update", key, child.type_name, operation.name, *operation.arguments)
         self._value[key] = children
@@ -138,6 +138,10 @@ class ORMap(RemovedWithKey):
 
     Removing a key resets the value under it. A concurrent update survives if it would survive a `reset` or `clear` of
     that value's type.
+
+    After removing a key, read `ctx.state[key, type]` again, here and in `RWMap` and `UWMap`. Changing a value that was
+    read before the removal raises KeyError, or issues a `StateWarning` and is visible only in later turns. To copy a
+    nested counter, register or flag, take its `value`: a change of its `copy.copy` is stored, with the same warning.
     """
 
     __slots__ = ()
