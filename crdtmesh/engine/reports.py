@@ -24,6 +24,7 @@ from crdtmesh.runtime.events import (
     DefinitionsConflict,
     EffectRequestedOffline,
     EffectsDropped,
+    EffectsMayRepeat,
     Event,
     EventIdsShared,
     EventWriteNested,
@@ -165,6 +166,8 @@ def _log_advice(event: Advice) -> None:
         logs.event(_LOG, logging.WARNING, "actor.offline_effect", actor=str(event.actor), detail=event.message)
     elif isinstance(event, EffectsDropped):
         logs.event(_LOG, logging.WARNING, "actor.effects_dropped", actor=str(event.actor), action=event.action)
+    elif isinstance(event, EffectsMayRepeat):
+        logs.event(_LOG, logging.WARNING, "actor.effects_may_repeat", actor=str(event.actor), action=event.action)
     elif isinstance(event, TopicMoved):
         logs.event(_LOG, logging.WARNING, "actor.topic_moved", actor=str(event.actor), action=event.action)
     elif isinstance(event, ReplyRepeated):

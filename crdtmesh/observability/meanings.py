@@ -316,6 +316,10 @@ actor.topic_moved
     A release has moved a topic to another method. Its waiting messages still need the old method, `action`.
   > Check the actor's state. Let the old method handle that topic's messages until its backlog is empty.
 
+actor.effects_may_repeat
+    A stateless actor's task uses a `call_id`, and pipes or forwards. A retry can apply its durable effects twice.
+  > Give the actor a state, so that a retry repeats only the pipe or forward.
+
 actor.submission_skipped
     A retry of a stateless actor submitted a job again. The job runs under its first id, so a new id names no job.
   > If the handler uses the id that `submit` returns, choose that id with `job_id=`. Otherwise nothing.

@@ -151,6 +151,13 @@ class EffectsDropped(NamedTuple):
     action: str
 
 
+class EffectsMayRepeat(NamedTuple):
+    """A task of the stateless `actor` has a call id and a route, so a retry may store its durable effects again."""
+
+    actor: ActorAddress
+    action: str
+
+
 class TopicMoved(NamedTuple):
     """A release has moved a topic away from `action`, and no other action takes the messages that wait for it."""
 
@@ -192,6 +199,7 @@ Advice = (
     | EffectsDropped
     | ReplyRepeated
     | ResultNotStored
+    | EffectsMayRepeat
     | SubmissionSkipped
     | TopicMoved
 )

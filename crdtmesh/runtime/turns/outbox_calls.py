@@ -30,7 +30,7 @@ from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress, declared_as, state_key
 from crdtmesh.runtime.definition import OPAQUE_TYPE
 from crdtmesh.runtime.errors import ErrorCode
-from crdtmesh.runtime.events import SubmissionSkipped
+from crdtmesh.runtime.events import EffectsMayRepeat, SubmissionSkipped
 from crdtmesh.runtime.messages import STATE_REPEATED, CallExtra, Operations, TurnEffects
 from crdtmesh.runtime.origins import without_route_id
 from crdtmesh.runtime.registry.instances import EXISTING_ONLY, Instances
@@ -105,6 +105,7 @@ class OutboxCalls:
         self._index = index
         self._offline_advice = OfflineEffectAdvice(kernel)
         self._reported_submitters: set[ActorAddress] = set()
+        self._reported_call_id_users: set[ActorAddress] = set()
         self.pending_routes = pending_routes
 
     def take(self, turn: Turn, workflow: Workflow, state: EntryKey) -> Workflow | None:
@@ -133,7 +134,20 @@ class OutboxCalls:
 
         There is no state to write them with, so `store` must write them.
         """
+        if turn.work.owner and workflow.route is not None:
+            self._report_call_ids(turn, workflow)
         return self.take(turn, workflow, _anchor(turn, workflow))
+
+    def _report_call_ids(self, turn: Turn, workflow: Workflow) -> None:
+        """Warns once for each declared actor that uses a call id in a turn that runs again if its route fails.
+
+        The turn's cancellations depend on the calls that are pending, so `store` may not recognise the retry.
+        """
+        actor = declared_as(turn.actor)
+        has_call_id = any(CALL_ID_METADATA in effect.metadata for effect in workflow.effects)
+        if has_call_id and actor not in self._reported_call_id_users:
+            self._reported_call_id_users.add(actor)
+            self._kernel.emit(EffectsMayRepeat(actor, turn.action))
 
     def store(self, turn: Turn) -> None:
         """Atomically writes the outbox calls of a stateless actor's turn, which has no state to write them with.
