@@ -418,7 +418,8 @@ class DurableMessages:
         With `matches`, only the messages of the matching consumer groups count.
         """
         found: list[tuple[int, EntryKey]] = []
-        backlogs = [each for each in self._backlogs.values() if matches is None or matches(*each.group)]
+        groups = self._current.items()
+        backlogs = [self._backlogs[stored] for stored, current in groups if matches is None or matches(*current)]
         blocks = [(size[0], block, each.group) for each in backlogs for block, size in each.blocks.items()]
         for _, block, group in sorted(blocks):
             if len(found) >= most:

@@ -244,3 +244,12 @@ def test_messages_that_wait_for_a_retry_do_not_block_later_messages():
         seen.update(turn.payload for turn in turns)
         host.answer([], [(turn.number, "refused", ErrorCode.HANDLER_ERROR) for turn in turns])
     assert TAKEN_MAX + 10 == len(seen)
+
+
+def test_filter_finds_the_old_backlog_under_the_new_name_of_its_action():
+    node = keeping()
+    node.lose(node.connect(named("bill")))
+    send(node, 0, 1)
+    node.connect(named("book"))
+    node.advance(25)
+    assert 2 == len(node.runtime._scheduler._messages.keys(10, lambda _, action: action == "book"))
