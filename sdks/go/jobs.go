@@ -247,11 +247,18 @@ func (j Job) ask(ctx context.Context, request *wire.JobRequest) (*wire.JobState,
 // patiently makes an idempotent call, to which the node may delay its response by wait. It retries transient errors
 // until wait plus the default timeout has passed. The outcome of an error is unknown if the outcome of any attempt was
 // unknown.
+//
+// An attempt may last until the context's deadline, like any call. A long poll may not, because its context covers the
+// whole series of polls.
 func patiently[Q, A any](ctx context.Context, mesh *Mesh, method string, request *Q, wait time.Duration) (*A, error) {
 	until, pauses := time.Now().Add(wait+defaultTimeout), backoff{}
+	deadline, hasDeadline := ctx.Deadline()
+	if !hasDeadline || wait > 0 {
+		deadline = until
+	}
 	mayHaveArrived := false
 	for {
-		limited, cancel := context.WithDeadline(ctx, until)
+		limited, cancel := context.WithDeadline(ctx, deadline)
 		found, err := ask[Q, A](limited, mesh, method, request)
 		cancel()
 		var known *Error

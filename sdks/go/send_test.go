@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"time"
 
 	"connectrpc.com/connect"
 
@@ -56,5 +57,21 @@ func TestIgnoredLevelIsAnErrorThatNamesTheVersion(t *testing.T) {
 		if !errors.As(err, &failure) || failure.Outcome != Unknown || !strings.Contains(failure.Message, "0.3.0") {
 			t.Errorf("%s: expected an unknown outcome that names the version, got %v", name, err)
 		}
+	}
+}
+
+func TestSubmitUsesADeadlineThatIsLaterThanTheDefault(t *testing.T) {
+	node := newFakeNode(t)
+	const invoke = "/crdtmesh.v1.Actors/Invoke"
+	node.routes.Handle(invoke, connect.NewUnaryHandlerSimple(invoke, func(ctx context.Context, _ *wire.InvocationRequest) (*wire.InvocationResponse, error) {
+		if deadline, _ := ctx.Deadline(); time.Until(deadline) <= defaultTimeout {
+			t.Errorf("expected the caller's deadline, got %v", time.Until(deadline))
+		}
+		return &wire.InvocationResponse{Status: &wire.RequestStatus{Status: wire.Status_OK}}, nil
+	}))
+	ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+	defer cancel()
+	if _, err := Submit(ctx, node.mesh.Actor("home", "work"), "do", 1); err != nil {
+		t.Fatal(err)
 	}
 }
