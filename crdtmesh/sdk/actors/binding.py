@@ -173,6 +173,10 @@ class Signature:
             return self.read(type_url, payload, is_queued=True, other_fields=other_fields)
         return tuple(None if each.default is MISSING else each.default for each in self.parameters)
 
+    def accepts_none(self) -> bool:
+        """Whether the annotation of every required parameter allows None."""
+        return all(_fits(each, None) for each in self.parameters if each.default is MISSING)
+
     def _for_queued_work(self) -> Signature:
         if self._queued is None:
             strict = [replace(each, check=check_for(each.annotation, Purpose.QUEUED)) for each in self.parameters]

@@ -128,7 +128,10 @@ class Route:
             type_url, payload = self._present_sibling(type_url, payload, extra)
         is_queued = extra is not None and extra.is_queued
         other_fields = extra.other_fields.paths if extra is not None and extra.HasField("other_fields") else None
-        if extra is not None and is_queued and JOB_ENDED_METADATA in extra.metadata:
+        is_outcome = extra is not None and JOB_ENDED_METADATA in extra.metadata
+        if is_outcome and not is_queued:  # the target of a reply action's pipe or forward, whose annotations apply
+            is_outcome = payloads.is_nothing(type_url) and self.action.signature.accepts_none()
+        if is_outcome:
             return self.action.signature.read_outcome(type_url, payload, other_fields)
         arguments = self.action.signature.read(type_url, payload, is_queued=is_queued, other_fields=other_fields)
         if is_json and len(payload) <= _ARGUMENTS_SIZE_BYTES_MAX and _SCALARS.issuperset(map(type, arguments)):
