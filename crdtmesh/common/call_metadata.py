@@ -16,6 +16,9 @@ from crdtmesh.common.nested_calls import NESTED_METADATA
 STREAM_METADATA: Final = "crdtmesh.stream"
 """The key of a call's role in a stream: `open:ID`, `next:ID`, `send:ID`, `done:ID` or `close:ID`."""
 
+STREAM_LOST: Final = "the stream is lost because its host restarted; call again"
+"""Ends a host's error for a step of a stream that it does not have. Released SDKs send it, so it must not change."""
+
 RESPONSE_STREAM_METADATA: Final = "crdtmesh.response-stream"
 """Marks the steps of a method that streams its responses. Such a step may wait for an event indefinitely."""
 

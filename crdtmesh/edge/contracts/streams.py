@@ -20,6 +20,7 @@ from typing import Final, Protocol
 
 from google.protobuf.message import Message
 
+from crdtmesh.common.call_metadata import STREAM_LOST
 from crdtmesh.edge.contracts.contract_call import Answer, ContractCall
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.wire.payloads import is_nothing
@@ -199,7 +200,7 @@ async def _answers(
             item = call.item(answer)
             if item is None:
                 is_open = answer.failure is not None and answer.failure.code not in _ENDED_AT_HOST
-                yield _later(answer)
+                yield _later(_decode_lost_stream(answer))
                 return
     finally:
         for pull in pulls:
@@ -212,6 +213,14 @@ async def _answers(
 
 def _is_untouched(answer: Answer) -> bool:
     return answer.failure is not None and answer.failure.outcome is Outcome.NOT_APPLIED
+
+
+def _decode_lost_stream(answer: Answer) -> Answer:
+    """Turns a host's report of a lost stream into `host_lost`, so that the reader gets `UNAVAILABLE` and reconnects."""
+    failure = answer.failure
+    if failure is None or not failure.message.endswith(STREAM_LOST):
+        return answer
+    return answer._replace(failure=failure._replace(code=ErrorCode.HOST_LOST))
 
 
 def _later(answer: Answer) -> Answer:

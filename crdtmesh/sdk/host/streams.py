@@ -20,7 +20,7 @@ import functools
 from collections.abc import AsyncGenerator, Callable, Generator
 from typing import Any, Final
 
-from crdtmesh.common.call_metadata import STREAM_METADATA
+from crdtmesh.common.call_metadata import STREAM_LOST, STREAM_METADATA
 from crdtmesh.sdk.actors.binding import BindingError
 from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.responses import put
@@ -101,7 +101,7 @@ class Streams:
             return functools.partial(self._end, stream), ()
         if stream is None:
             if command:
-                raise BindingError(f"{route.action.name}: the stream is lost because its host restarted; call again")
+                raise BindingError(f"{route.action.name}: {STREAM_LOST}")
             return _whole(route, type_url, payload)
         try:
             has_request = command == "send" or (command == "open" and bool(type_url or stream.requests is None))
