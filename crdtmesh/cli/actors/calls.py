@@ -34,9 +34,6 @@ _TRUNCATED: Final = (
     "warning: the list may lack rows, because it has at most 1,000 durable messages, and 1,000 timers of each node; "
     "list all messages with --actor or --system"
 )
-_DROP_HINT: Final = (
-    " (an id finds only the 1,000 oldest durable messages; drop others with --actor and --phase waiting)"
-)
 
 _HEAD: Final = ("ID", "KIND", "PHASE", "CALL", "PARENT", "AT", "AGAIN", "BY", "REASON")
 
@@ -263,5 +260,4 @@ def _tell(done: str, ids: tuple[str, ...], found: list[bool], output: str) -> No
     elif len(missing) < len(ids):
         click.echo(f"{done} {len(ids) - len(missing)}")
     if missing:
-        hint = _DROP_HINT if done == "dropped" else ""
-        fail(f"no such call: {', '.join(missing)}; crdtmesh calls lists them{hint}", output=output)
+        fail(f"no such call: {', '.join(missing)}; crdtmesh calls lists them", output=output)

@@ -16,6 +16,7 @@ from crdtmesh.edge.adapters.invocations import invocation_from
 from crdtmesh.edge.grpc_api.context import Context
 from crdtmesh.edge.grpc_api.failures import Failed, answering, done
 from crdtmesh.edge.grpc_api.known_sites import is_unknown_site
+from crdtmesh.edge.grpc_api.queues import Queues
 from crdtmesh.edge.grpc_api.work_selectors import resolve_selector
 from crdtmesh.edge.spawn_api import SpawnApi
 from crdtmesh.edge.unary_calls import PendingCalls, Reply
@@ -100,7 +101,12 @@ class KeptCallsServicer:
         self, request: kept_calls_pb2.KeptCallIds, context: Context
     ) -> kept_calls_pb2.KeptCallsChanged:
         """Drops calls, so that they are never attempted again."""
-        return await self._change(request, CallCommands.drop)
+        response = await self._change(request, CallCommands.drop)
+        # The runtime knows only the ids of the oldest messages. A search of the others takes many loop iterations.
+        if missing := {name for name, is_found in zip(request.ids, response.found, strict=True) if not is_found}:
+            for name in await Queues(self._engine, self._pending).drop_messages(missing):
+                response.found[list(request.ids).index(name)] = True
+        return response
 
     async def ForgetSite(  # noqa: N802
         self, request: kept_calls_pb2.ForgetSiteRequest, context: Context

@@ -10,6 +10,7 @@ from crdtmesh.crdts.core import values
 from crdtmesh.edge.grpc_api.failures import done
 from crdtmesh.edge.unary_calls import PendingCalls
 from crdtmesh.engine.engine import Engine
+from crdtmesh.runtime.durable.call_index import id_of
 from crdtmesh.runtime.durable.jobs.agreement import CANCEL_NS
 from crdtmesh.runtime.durable.jobs.records import CANCELLED, job_in
 from crdtmesh.runtime.durable.queue_control import Phase, Poll
@@ -111,6 +112,18 @@ class Queues:
         if poll is Poll.WITHHOLD:
             await asyncio.sleep(RECALL_S)  # the removals are replicated separately, and must arrive first
             await self._poll(selector, Poll.RELEASE)
+
+    async def drop_messages(self, names: set[str]) -> set[str]:
+        """Drops the durable messages with these ids, wherever they are in a backlog. Returns the ids that it found."""
+        dropped: set[str] = set()
+        for tasks in _batches(self._control.scan_messages(names)):
+            if tasks:
+                done(await self._pending.request(self._control.drop, tasks))
+                dropped.update(id_of(task.key) for task in tasks)
+            if dropped == names:
+                break
+            await asyncio.sleep(0)
+        return dropped
 
     async def _drop(self, batch: Batch) -> Batch:
         done(await self._pending.request(self._control.drop, [task for task, _ in batch.tasks]))

@@ -203,6 +203,11 @@ class QueueControl:
             yield self._scheduler.schedules.find(key) if is_selected else None
         yield from self._messages.scan(matches)
 
+    def scan_messages(self, names: Collection[str]) -> Iterator[ScheduledCall | None]:
+        """Like `scan`, for the durable messages with these ids."""
+        for task in self._messages.scan(lambda _actor, _action: True):
+            yield task if task is not None and id_of(task.key) in names else None
+
     def targets(self, selector: Selector) -> Iterator[ActorAddress | None]:
         """Like `scan`, but yields only the targets. It is much faster, because it decodes no task."""
         matches = self._matcher(selector)

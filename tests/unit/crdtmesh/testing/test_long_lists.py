@@ -72,8 +72,9 @@ async def test_list_at_the_limit_of_messages_counts_as_truncated(backlog):
     assert (await kept_calls_of(backlog.unary, 10_000, None)).may_be_truncated()
 
 
-async def test_drop_by_id_names_the_remedy_for_a_message_after_a_backlog(backlog, capsys):
+async def test_drop_by_id_finds_a_message_after_a_backlog(backlog, capsys):
     (message,), _ = await calls._selected_calls(backlog, Selection(action="apologize"), 10, "json")
-    with pytest.raises(SystemExit):
-        await calls._change(backlog, "dropped", backlog.drop_calls, Selection((message.id,)), "text")
-    assert "--phase waiting" in capsys.readouterr().err
+    await calls._change(backlog, "dropped", backlog.drop_calls, Selection((message.id,)), "text")
+    assert "dropped 1" in capsys.readouterr().out
+    assert [] == (await work.calls(backlog.unary, {"action": "apologize"}, 10))["calls"]
+    assert call_list.MESSAGES_LISTED_MAX == (await kept_calls_of(backlog.unary, 1, None)).total
