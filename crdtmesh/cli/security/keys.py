@@ -93,6 +93,12 @@ def rotate(
         for each in ("add", "use") if step is None else (step,):
             keys = rotated(keys, each, new_key=new_key)
         write_secret(path, _encoded(keys, storage, read_rotation(path)), replaces=True)
+    if step == "use" and output != "json":
+        click.echo(
+            "warning: repeating `use` changes the key again; before `remove`, check that `crdtmesh keys list` shows "
+            f"{key_id(keys[0])} first on every node",
+            err=True,
+        )
     _show(output, path, keys, storage)
 
 

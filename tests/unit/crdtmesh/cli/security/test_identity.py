@@ -148,6 +148,12 @@ def test_a_rotation_goes_from_one_node_to_the_next(tmp_path: Path) -> None:
         assert added[1:] == machine.json("keys", "rotate", "remove")["keys"] == machine.json("keys", "list")["keys"]
 
 
+def test_step_use_warns_against_a_repeat(machine: Machine) -> None:
+    machine.json("keys", "generate")
+    _, new_key = machine.json("keys", "rotate", "add")["keys"]
+    assert f"{new_key} first on every node" in machine.run("keys", "rotate", "use").output
+
+
 def test_concurrent_token_commands_do_not_overwrite_each_other(machine: Machine) -> None:
     def run(command: Any, name: str, **options: Any) -> None:
         command.callback(name=name, output="json", identity_dir=machine.folder, **options)
