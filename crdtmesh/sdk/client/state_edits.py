@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from typing import Any, Final
 
+from crdtmesh.common.entry_keys import entry_key
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.sdk.client.cluster import actors_of
 from crdtmesh.sdk.entries.json_values import PackedMessage, packed_json
@@ -13,7 +14,8 @@ from crdtmesh.sdk.entries.read_values import JsonState
 from crdtmesh.sdk.state import StateClient
 from crdtmesh.sdk.transport.refs import ActorRef
 from crdtmesh.sdk.transport.unary import Unary
-from crdtmesh.wire import payloads
+from crdtmesh.wire import payloads, values
+from crdtmesh.wire.gen.crdtmesh.v1 import state_pb2
 
 _REGISTER: Final = "LWWRegister"
 _WRITES: Final = frozenset({"set", "swap", "compare_and_set"})
@@ -45,7 +47,23 @@ async def value_for_node(unary: Unary, fields: MessageFields, entry: ActorRef, v
     stored: PackedMessage | None = None if found is None else packed_json(found.value)
     if stored is None and not (found is None and await _is_first_state(unary, entry, value)):
         return value
+    if found is not None and hasattr(found.value, "SerializeToString"):
+        # A message of a type that this process knows is read and printed without its tags.
+        value = await _stored_tags(unary, entry) | value
     return await fields.as_bytes(value, stored)
+
+
+async def _stored_tags(unary: Unary, entry: ActorRef) -> dict[str, Any]:
+    """Returns the field `@tags` of an actor's state, or an empty dict if it has no tags."""
+    key = state_pb2.StateKey(system=entry.system, key=entry_key(entry.name, entry.parent), type=_REGISTER)
+    response = await unary("State.Get", state_pb2.GetStateRequest(key=key), None)
+    if not response.found:
+        return {}
+    _, state = values.plain_from_value(response.value)
+    match state:
+        case [str(), bytes(), tags] if tags:
+            return {"@tags": tags}
+    return {}
 
 
 def _serialized_json(value: dict[str, Any], stored: JsonState) -> Any:

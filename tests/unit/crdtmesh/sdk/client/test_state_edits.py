@@ -1,13 +1,17 @@
 """Corrections of an actor's state by hand, on a simulated node."""
 
+import asyncio
 from dataclasses import dataclass
 
 import pytest
+from google.protobuf.wrappers_pb2 import Int64Value
 
 from crdtmesh.cli.state.edits import register_value
 from crdtmesh.crdts import Operation
 from crdtmesh.sdk import Context, System, action, applies
+from crdtmesh.sdk.client.state_edits import value_for_node
 from crdtmesh.sdk.entries.json_values import plain_json
+from crdtmesh.sdk.entries.message_fields import MessageFields, no_types
 from crdtmesh.sdk.state import EntryUpdate
 from crdtmesh.sdk.transport.refs import ActorRef
 from crdtmesh.testing import simulated
@@ -86,3 +90,27 @@ async def test_first_state_warns_of_sorted_keys_and_a_second_write_restores_thei
     assert 1 == capsys.readouterr().err.count("will be sorted")
     await client.invoke("shop", "{a}ledger", "book", Booked("bob", 3))
     assert ["zoe", "ann", "bob"] == list((await client.state.get("shop", "{a}ledger")).value)
+
+
+bank = System("bank")
+
+
+@bank.actor("account", unnamed=True, state=Int64Value, revisions=4)
+class Account:
+    @action
+    async def add(self, ctx: Context[Int64Value], cents: int) -> list:
+        await asyncio.sleep(3)  # longer than the interval between revisions
+        ctx.state.value += cents
+        return [ctx.state.value, dict(ctx.tags)]
+
+
+@simulated(bank, seeds=[1], count=1)
+async def test_edit_of_a_well_known_message_keeps_its_tags(cluster):
+    client, url, tags = cluster.client(), "type.googleapis.com/google.protobuf.Int64Value", {"tier": "gold"}
+    await client.state.swap("bank", "ann", (url, b"", tags), parent="account")
+    for envelope, expected in (({}, tags), ({"@type": url}, tags), ({"@tags": {}}, {})):
+        value = await value_for_node(
+            client.unary, MessageFields(no_types), ActorRef("bank", "ann", "account"), envelope | {"value": "7"}
+        )
+        await client.state.swap("bank", "ann", value, parent="account")
+        assert [8, expected] == await client.invoke("bank", "ann", "add", 1, parent="account")
