@@ -32,7 +32,7 @@ from crdtmesh.runtime.messaging.paced_calls import FLUSH_TIMEOUT_MS
 from crdtmesh.runtime.state.history.offsets import PLACE_TYPE, PLACES_MARK
 from crdtmesh.runtime.state.history.reading import EventsLost, entries_of, tail_in
 from crdtmesh.runtime.state.history.rows import ROWS_MARK
-from crdtmesh.runtime.state.opaque_state import lineage_in
+from crdtmesh.runtime.state.opaque_state import SIBLINGS_TYPE, lineage_in
 from crdtmesh.runtime.turns.state_access import LOAD_TIMEOUT_NS
 
 # How many of a projection's offsets and view rows are removed in one loop iteration and one commit.
@@ -208,9 +208,14 @@ class Removal:
         obsolete = self._offsets_and_rows(state) if is_projection else []
         # The state is removed after its history, because a retry needs the state to find the history's entries.
         gaps = [] if replica.read(gaps_key(actor)) is None else [gaps_key(actor)]
-        found = await self._remove([*entries_of(replica, state), *self._entries(actor), *gaps])
+        entries = self._entries(actor)
+        found = await self._remove([*entries_of(replica, state), *entries, *gaps])
         if isinstance(found, CallFailure):
             return found
+        # A turn that preceded the removal in the mailbox may have saved a revision since the entries were listed.
+        revisions = state._replace(type_name=SIBLINGS_TYPE)
+        if state in entries and replica.read(state) is None and replica.read(revisions) is not None:
+            obsolete.append(revisions)
         for start in range(0, len(obsolete), _REMOVED_AT_ONCE):
             removals = [self._remove([key]) for key in obsolete[start : start + _REMOVED_AT_ONCE]]
             for result in await asyncio.gather(*removals):

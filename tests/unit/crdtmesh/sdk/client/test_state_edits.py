@@ -114,3 +114,14 @@ async def test_edit_of_a_well_known_message_keeps_its_tags(cluster):
         )
         await client.state.swap("bank", "ann", value, parent="account")
         assert [8, expected] == await client.invoke("bank", "ann", "add", 1, parent="account")
+
+
+@simulated(bank, seeds=[1], count=1)
+async def test_deletion_removes_the_revision_that_a_running_turn_saves(cluster):
+    client = cluster.client()
+    await client.invoke("bank", "ann", "add", 1, parent="account")
+    running = asyncio.ensure_future(client.invoke("bank", "ann", "add", 1, parent="account"))
+    await asyncio.sleep(2)
+    await client.delete("bank", "ann", parent="account")
+    await running
+    assert ([], "") == await client.state.page("bank", parent="account")
