@@ -45,3 +45,15 @@ async def register_value(client: Client, entry: ActorRef, value: Any) -> Any:
     from crdtmesh.crdts.core.operations import Operation
 
     return (await for_node(client, entry, "", Operation("set", (value,)))).arguments[0]
+
+
+async def expected_value(client: Client, entry: ActorRef, value: Any) -> Any:
+    """Converts a printed protobuf state to bytes for a comparison. The node compares a JSON state by its fields."""
+    from crdtmesh.wire.payloads import is_json
+
+    if not isinstance(value, dict) or "@type" not in value or is_json(str(value["@type"])):
+        return value
+    try:
+        return await register_value(client, entry, value)
+    except ConfigError:
+        return value  # the node reports a mismatch

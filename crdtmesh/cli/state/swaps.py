@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from crdtmesh.cli.state.edits import register_value
+from crdtmesh.cli.state.edits import expected_value, register_value
 from crdtmesh.cli.support.client import (
     JsonCommand,
     client_command,
@@ -58,8 +58,9 @@ async def compare_and_set(
     """
     system, name = split_name(key)
     new = await register_value(client, ActorRef(system, name, parent), typed(value))
+    old = await expected_value(client, ActorRef(system, name, parent), typed(expected))
     written = await client.state.compare_and_set(
-        *(system, name, typed(expected), new),
+        *(system, name, old, new),
         parent=parent,
         ttl=ttl_s(ttl),
         operation_id=operation_id,

@@ -2,11 +2,12 @@
 
 import asyncio
 from dataclasses import dataclass
+from unittest import mock
 
 import pytest
 from google.protobuf.wrappers_pb2 import Int64Value
 
-from crdtmesh.cli.state.edits import register_value
+from crdtmesh.cli.state.edits import expected_value, register_value
 from crdtmesh.crdts import Operation
 from crdtmesh.sdk import Context, System, action, applies
 from crdtmesh.sdk.client.state_edits import value_for_node
@@ -125,3 +126,15 @@ async def test_deletion_removes_the_revision_that_a_running_turn_saves(cluster):
     await client.delete("bank", "ann", parent="account")
     await running
     assert ([], "") == await client.state.page("bank", parent="account")
+
+
+@simulated(bank, seeds=[1], count=1)
+async def test_compare_and_set_matches_a_printed_message(cluster):
+    client = cluster.client()
+    await client.invoke("bank", "ann", "add", 1, parent="account")
+    printed = plain_json((await client.state.get("bank", "ann", parent="account")).value)
+    for value, is_applied in ((printed | {"value": "2"}, False), (printed | {"value": "x"}, False), (printed, True)):
+        with mock.patch("crdtmesh.cli.state.edits.message_fields", return_value=MessageFields(no_types)):
+            expected = await expected_value(client, ActorRef("bank", "ann", "account"), value)
+        written = await client.state.compare_and_set("bank", "ann", expected, None, parent="account")
+        assert is_applied == written.applied
