@@ -214,8 +214,12 @@ class Removal:
             return found
         # A turn that preceded the removal in the mailbox may have saved a revision since the entries were listed.
         revisions = state._replace(type_name=SIBLINGS_TYPE)
-        if state in entries and replica.read(state) is None and replica.read(revisions) is not None:
-            obsolete.append(revisions)
+        is_removed = state in entries and replica.read(state) is None
+        # For an actor that now declares a CRDT, this map may be the state itself.
+        if is_removed and _asks_majority(self._engine, state) and replica.read(revisions) is not None:
+            removed = await self._remove([revisions])  # at once, before a successor can save a revision
+            if isinstance(removed, CallFailure):
+                return removed
         for start in range(0, len(obsolete), _REMOVED_AT_ONCE):
             removals = [self._remove([key]) for key in obsolete[start : start + _REMOVED_AT_ONCE]]
             for result in await asyncio.gather(*removals):
