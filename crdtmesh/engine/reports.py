@@ -22,9 +22,6 @@ from crdtmesh.runtime.events import (
     Advice,
     CallsQueued,
     DefinitionsConflict,
-    EffectRequestedOffline,
-    EffectsDropped,
-    EffectsMayRepeat,
     Event,
     EventIdsShared,
     EventWriteNested,
@@ -35,13 +32,10 @@ from crdtmesh.runtime.events import (
     PeerLost,
     RemoteCallsQueued,
     RemoteWriteNested,
-    ReplyRepeated,
-    ResultNotStored,
     StateConflict,
-    SubmissionSkipped,
-    TopicMoved,
     TurnAbandoned,
 )
+from crdtmesh.runtime.hazards import HazardMet
 from crdtmesh.runtime.refusals import for_caller
 
 _LOG: Final = logging.getLogger("crdtmesh.engine")
@@ -156,26 +150,14 @@ def _log_advice(event: Advice) -> None:
     if isinstance(event, ExpiryStopped):
         detail = "a host without the ttl has stopped the expiry; each instance expires again from its next change"
         logs.event(_LOG, logging.WARNING, "actor.expiry_stopped", actor=str(event.template), detail=detail)
+    elif isinstance(event, HazardMet):
+        logs.event(_LOG, logging.WARNING, event.hazard.value, actor=str(event.actor), action=event.action)
     elif isinstance(event, CallsQueued):
         logs.event(_LOG, logging.WARNING, "actor.calls_queued", actor=str(event.actor), detail=event.message)
     elif isinstance(event, RemoteWriteNested):
         logs.event(_LOG, logging.WARNING, "actor.nested_remote_write", actor=str(event.actor), detail=event.message)
     elif isinstance(event, EventWriteNested):
         logs.event(_LOG, logging.WARNING, "actor.nested_event_write", actor=str(event.actor), detail=event.message)
-    elif isinstance(event, EffectRequestedOffline):
-        logs.event(_LOG, logging.WARNING, "actor.offline_effect", actor=str(event.actor), detail=event.message)
-    elif isinstance(event, EffectsDropped):
-        logs.event(_LOG, logging.WARNING, "actor.effects_dropped", actor=str(event.actor), action=event.action)
-    elif isinstance(event, EffectsMayRepeat):
-        logs.event(_LOG, logging.WARNING, "actor.effects_may_repeat", actor=str(event.actor), action=event.action)
-    elif isinstance(event, TopicMoved):
-        logs.event(_LOG, logging.WARNING, "actor.topic_moved", actor=str(event.actor), action=event.action)
-    elif isinstance(event, ReplyRepeated):
-        logs.event(_LOG, logging.WARNING, "actor.reply_repeated", actor=str(event.actor))
-    elif isinstance(event, ResultNotStored):
-        logs.event(_LOG, logging.WARNING, "actor.result_not_stored", actor=str(event.actor))
-    elif isinstance(event, SubmissionSkipped):
-        logs.event(_LOG, logging.WARNING, "actor.submission_skipped", actor=str(event.actor), detail=event.message)
     elif isinstance(event, EventIdsShared):
         logs.event(_LOG, logging.WARNING, "actor.shared_event_ids", actor=str(event.actor), detail=event.message)
     else:

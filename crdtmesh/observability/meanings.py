@@ -338,7 +338,7 @@ actor.expiry_stopped
   > If that was a mistake, give all hosts the ttl. Each instance then expires again from its next change.
 
 actor.effects_dropped
-    `init` or `resolve` has requested calls or messages, which do not run. Logged once for each declared action.
+    `init` or `resolve` has requested calls or messages, which do not run.
   > Request them in another action or a timer.
 
 actor.given_up

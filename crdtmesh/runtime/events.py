@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.hazards import HazardMet
 from crdtmesh.runtime.messages import CallFailure, HostId
 
 
@@ -118,53 +119,6 @@ class EventIdsShared(NamedTuple):
     message: str
 
 
-class EffectRequestedOffline(NamedTuple):
-    """A task of `actor` has requested durable work without a majority, and the other side may request it too."""
-
-    actor: ActorAddress
-    message: str
-
-
-class ReplyRepeated(NamedTuple):
-    """A retried dead letter has succeeded. Its publisher `actor` may skip the result as a duplicate of the failure."""
-
-    actor: ActorAddress
-
-
-class ResultNotStored(NamedTuple):
-    """A message was redelivered to `actor`, which had not stored its result, so the reply action gets no value."""
-
-    actor: ActorAddress
-
-
-class SubmissionSkipped(NamedTuple):
-    """A retried task of `actor` has submitted a job again, perhaps under a new id that names no job."""
-
-    actor: ActorAddress
-    message: str
-
-
-class EffectsDropped(NamedTuple):
-    """The `init` or `resolve` action of `actor` has requested calls or messages, which do not run."""
-
-    actor: ActorAddress
-    action: str
-
-
-class EffectsMayRepeat(NamedTuple):
-    """A task of the stateless `actor` has a call id and a route, so a retry may store its durable effects again."""
-
-    actor: ActorAddress
-    action: str
-
-
-class TopicMoved(NamedTuple):
-    """A release has moved a topic away from `action`, and no other action takes the messages that wait for it."""
-
-    actor: ActorAddress
-    action: str
-
-
 class OneWayCallFailed(NamedTuple):
     """A call that has no waiting caller has failed: a side effect, a topic's message, a timer or a delayed call."""
 
@@ -188,21 +142,7 @@ class RemoteCallsQueued(NamedTuple):
     system: str
 
 
-Advice = (
-    CallsQueued
-    | RateIgnored
-    | ExpiryStopped
-    | RemoteWriteNested
-    | EventWriteNested
-    | EventIdsShared
-    | EffectRequestedOffline
-    | EffectsDropped
-    | ReplyRepeated
-    | ResultNotStored
-    | EffectsMayRepeat
-    | SubmissionSkipped
-    | TopicMoved
-)
+Advice = CallsQueued | RateIgnored | ExpiryStopped | RemoteWriteNested | EventWriteNested | EventIdsShared | HazardMet
 """The warnings about a program. Their sources limit how often they occur."""
 
 Event = (

@@ -13,6 +13,7 @@ import pytest
 from crdtmesh.node.warnings.table import Condition
 from crdtmesh.observability.meanings import meanings
 from crdtmesh.replication.outputs import AlarmKind
+from crdtmesh.runtime.hazards import Hazard
 
 ROOT = Path(__file__).parents[2]
 LEVELS = {"WARNING", "ERROR", "CRITICAL"}
@@ -21,6 +22,7 @@ EVENT = re.compile(r"([a-z]+\.[a-z_]+)(?: |$)")
 # Events whose names are built at run time, or that are logged through a wrapper.
 MADE_UP = {
     "member.died",
+    *(hazard.value for hazard in Hazard),
     *(row.event for row in Condition if row.event),
     *(f"replication.{kind}" for kind in get_args(AlarmKind)),
 }

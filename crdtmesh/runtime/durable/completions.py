@@ -25,7 +25,8 @@ from crdtmesh.runtime.durable.retry import reason_of
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
 from crdtmesh.runtime.durable.task import FORCED_NOTE, ScheduledCall
 from crdtmesh.runtime.errors import ErrorCode, Outcome
-from crdtmesh.runtime.events import OneWayCallFailed, ReplyRepeated, ResultNotStored
+from crdtmesh.runtime.events import OneWayCallFailed
+from crdtmesh.runtime.hazards import Hazard
 from crdtmesh.runtime.messages import NO_PAYLOAD, STATE_REPEATED, CallFailure
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.state.durable_calls import ANSWERS, stored_call
@@ -44,8 +45,6 @@ CONFIRM_TIMEOUT_NS: Final = 60_000_000_000
 After a timeout, the target's state keeps its deduplication record for the task (`turns.task_pins`).
 """
 
-_WARNING_INTERVAL_NS: Final = 60_000_000_000
-
 Removed = Callable[[bool], None]
 """Called with whether a majority has confirmed the removal of a completed task."""
 
@@ -63,7 +62,6 @@ class Completions:
         self._removed: dict[EntryKey, Removed] = {}
         self._confirming: dict[Hashable, list[Removed]] = {}
         self._tickets = 0
-        self._next_warning_ns: dict[type, int] = {}
 
     def complete(self, task: ScheduledCall, type_url: str, payload: bytes, removed: Removed | None) -> None:
         """Queues a successful task for removal by `flush`.
@@ -155,16 +153,10 @@ class Completions:
         if isinstance(answer, CallFailure):
             metadata[FAILURE_METADATA] = reason_of(answer)
         elif answer == STATE_REPEATED:
-            self._warn(ResultNotStored(task.actor))
+            self._kernel.warn(Hazard.RESULT_NOT_STORED, task.actor, task.action)
         elif FORCED_NOTE in task.about.notes:  # a retried dead letter, whose failure had the same operation id
-            self._warn(ReplyRepeated(task.caller))
+            self._kernel.warn(Hazard.REPLY_REPEATED, task.caller, action)
         type_url = NO_PAYLOAD if isinstance(answer, CallFailure) or answer == STATE_REPEATED else answer
         call = stored_call(task.caller, action, type_url, payload, metadata, task.actor)
         now_ms = self._kernel.agreed_ms
         self._calls.add(now_ms, call, wall_ms=self._kernel.wall_ms, now_ms=now_ms)
-
-    def _warn(self, warning: ReplyRepeated | ResultNotStored) -> None:
-        now_ns = self._kernel.now_ns
-        if now_ns >= self._next_warning_ns.get(type(warning), 0):
-            self._next_warning_ns[type(warning)] = now_ns + _WARNING_INTERVAL_NS
-            self._kernel.emit(warning)

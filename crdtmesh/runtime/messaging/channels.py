@@ -24,7 +24,7 @@ from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress, declared_as
 from crdtmesh.runtime.definition import DEFAULT_ACTION, ActorDefinition, Channel
-from crdtmesh.runtime.events import TopicMoved
+from crdtmesh.runtime.hazards import Hazard
 from crdtmesh.runtime.messaging.message_blocks import Group
 from crdtmesh.runtime.messaging.subscribers import Topic
 from crdtmesh.runtime.messaging.subscription_sets import SubscriptionSets
@@ -79,7 +79,6 @@ class Channels:
         # Actors whose stored subscriptions may differ from their local definition, and so must be reconciled. The value
         # is True if a host has just declared that definition.
         self._unsettled: dict[ActorAddress, bool] = {}
-        self._reported_moves: set[TopicMoved] = set()
 
     # --- lookups
 
@@ -399,14 +398,12 @@ class Channels:
             sets.change(actor, topic, add=wanted, remove=ended)
 
     def _report_moves(self, actor: ActorAddress, ended: list[str]) -> None:
-        """Warns once of each action that has lost a topic, if no other action takes its waiting messages."""
+        """Warns of each action that has lost a topic, if no other action takes its waiting messages."""
         for stored in ended:
             action = stored or DEFAULT_ACTION
-            event = TopicMoved(declared_as(actor), action)
             group = Group(actor, action)
-            if self.has_backlog(group) and self.current_action(group) == action and event not in self._reported_moves:
-                self._reported_moves.add(event)
-                self._kernel.emit(event)
+            if self.has_backlog(group) and self.current_action(group) == action:
+                self._kernel.warn(Hazard.TOPIC_MOVED, actor, action)
 
     def _record_former(self, actor: ActorAddress, topic: str, ended: Collection[str], begun: list[str]) -> None:
         successor = begun[0] or DEFAULT_ACTION if len(ended) == len(begun) == 1 else ""

@@ -13,8 +13,9 @@ from crdtmesh.crdts.counters.counter_bounded import BOUNDED_COUNTER
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
 from crdtmesh.runtime.abilities import Ability, FeatureGate
-from crdtmesh.runtime.address import ActorAddress, state_key
+from crdtmesh.runtime.address import ActorAddress, declared_as, state_key
 from crdtmesh.runtime.events import Event, OffersChanged
+from crdtmesh.runtime.hazards import Hazard, HazardLimit, HazardMet
 from crdtmesh.runtime.messages import StatusCodec
 from crdtmesh.runtime.options import RuntimeOptions
 from crdtmesh.runtime.registry.crash_blame import CrashBlame
@@ -135,6 +136,7 @@ class Kernel:
         self.diverged: Final = DivergedCalls()
         self.crashes: Final = CrashBlame()
         self._awake_since_ns = now_ns
+        self._hazard_limit = HazardLimit()
         self.takes_tasks = True
         self.missing_state = ""
         self.earlier_runs: set[bytes] = set()
@@ -179,6 +181,12 @@ class Kernel:
             self.has_offer_changes = True  # an announcement for each host would take quadratic time
         else:
             self.events.append(event)
+
+    def warn(self, hazard: Hazard, actor: ActorAddress, action: str) -> None:
+        """Reports that an action has met a known fault, unless that was reported recently."""
+        report = HazardMet(hazard, declared_as(actor), action)
+        if self._hazard_limit.admits(report, self.now_ns):
+            self.emit(report)
 
     def delegate(self, need: Need, subject: Any, now_ns: int) -> None:
         """Calls the callbacks that are registered for `need`, in order, and passes `subject` to each."""

@@ -27,10 +27,10 @@ from crdtmesh.replication.state import operation_ids
 from crdtmesh.replication.state.durable_calls import BLOCK_TYPE
 from crdtmesh.replication.state.operation_ids import NO_JOBS_MS, Answer, IdSource
 from crdtmesh.replication.update import Update
-from crdtmesh.runtime.address import ActorAddress, declared_as, state_key
+from crdtmesh.runtime.address import ActorAddress, state_key
 from crdtmesh.runtime.definition import OPAQUE_TYPE
 from crdtmesh.runtime.errors import ErrorCode
-from crdtmesh.runtime.events import EffectsMayRepeat, SubmissionSkipped
+from crdtmesh.runtime.hazards import Hazard
 from crdtmesh.runtime.messages import STATE_REPEATED, CallExtra, Operations, TurnEffects
 from crdtmesh.runtime.origins import without_route_id
 from crdtmesh.runtime.registry.instances import EXISTING_ONLY, Instances
@@ -54,7 +54,6 @@ from crdtmesh.runtime.state.history.offsets import delivery_in
 from crdtmesh.runtime.state.opaque_state import lineage_in
 from crdtmesh.runtime.turns import replays, retry_records, site_work
 from crdtmesh.runtime.turns.host_copies import opaque_state
-from crdtmesh.runtime.turns.offline_effects import OfflineEffectAdvice
 from crdtmesh.runtime.turns.pending_routes import PendingRoutes, is_stateful
 from crdtmesh.runtime.turns.task_pins import pin_of
 from crdtmesh.runtime.workflow import Broadcast, Invocation, Workflow
@@ -103,9 +102,6 @@ class OutboxCalls:
         self._instances = instances
         self._messages = messages
         self._index = index
-        self._offline_advice = OfflineEffectAdvice(kernel)
-        self._reported_submitters: set[ActorAddress] = set()
-        self._reported_call_id_users: set[ActorAddress] = set()
         self.pending_routes = pending_routes
 
     def take(self, turn: Turn, workflow: Workflow, state: EntryKey) -> Workflow | None:
@@ -124,30 +120,31 @@ class OutboxCalls:
                 trace = trace_in_headers(turn.metadata.items())
                 calls += self._messages.calls(workflow.broadcast, turn.actor, self.turn_name(turn), state, trace)
             turn.outbox_calls = tuple(calls)
-            if calls:
-                self._offline_advice.requested(turn)
+            if calls and self._may_run_on_both_sides(turn):
+                self._kernel.warn(Hazard.OFFLINE_EFFECT, turn.actor, turn.action)
         rest = workflow._replace(effects=[effect for effect in workflow.effects if not effect.scheduled_ms])
         return rest if rest.effects or rest.broadcast or rest.route else None
+
+    def _may_run_on_both_sides(self, turn: Turn) -> bool:
+        """Whether the other side of a partition may run a turn's task too, and store its own copy of the outbox.
+
+        Only the deduplication window covers the copies. The turn is not refused, because it must work offline.
+        """
+        activation = turn.activation
+        if not turn.work.owner or activation is None or activation.asks_majority:
+            return False
+        return self._kernel.lease.lacks_majority
 
     def take_stateless(self, turn: Turn, workflow: Workflow) -> Workflow | None:
         """Moves the durable calls among a stateless turn's requested effects to its outbox, and returns the rest.
 
         There is no state to write them with, so `store` must write them.
         """
-        if turn.work.owner and workflow.route is not None:
-            self._report_call_ids(turn, workflow)
+        # A failed route runs the turn again. Its cancellations then differ, so `store` may not recognize the retry.
+        has_retried_route = bool(turn.work.owner) and workflow.route is not None
+        if has_retried_route and any(CALL_ID_METADATA in effect.metadata for effect in workflow.effects):
+            self._kernel.warn(Hazard.EFFECTS_MAY_REPEAT, turn.actor, turn.action)
         return self.take(turn, workflow, _anchor(turn, workflow))
-
-    def _report_call_ids(self, turn: Turn, workflow: Workflow) -> None:
-        """Warns once for each declared actor that uses a call id in a turn that runs again if its route fails.
-
-        The turn's cancellations depend on the calls that are pending, so `store` may not recognise the retry.
-        """
-        actor = declared_as(turn.actor)
-        has_call_id = any(CALL_ID_METADATA in effect.metadata for effect in workflow.effects)
-        if has_call_id and actor not in self._reported_call_id_users:
-            self._reported_call_id_users.add(actor)
-            self._kernel.emit(EffectsMayRepeat(actor, turn.action))
 
     def store(self, turn: Turn) -> None:
         """Atomically writes the outbox calls of a stateless actor's turn, which has no state to write them with.
@@ -167,7 +164,8 @@ class OutboxCalls:
             kept = replica.read(operation_ids.ids_key(anchor))
             if operation_ids.held_since_ms(kept, name, owner, NO_JOBS_MS) < NO_JOBS_MS:
                 turn.has_written = True  # the reply waits for the commit of the earlier attempt
-                self._report_skipped_submission(turn)
+                if any(map(submits_job, turn.outbox_calls)):  # the handler may have got a new id for the job
+                    self._kernel.warn(Hazard.SUBMISSION_SKIPPED, turn.actor, turn.action)
                 return
             now_ms, until_ms = replica.ids_now_ms(self._kernel.wall_ms), replica.ids_until_ms(self._kernel.wall_ms)
             hold = operation_ids.adding(
@@ -183,18 +181,6 @@ class OutboxCalls:
             others.append((operation_ids.ids_key(anchor), hold))
         replica.apply(Update(key, operations, companions=others), wall_ms=self._kernel.wall_ms)
         turn.has_written = True
-
-    def _report_skipped_submission(self, turn: Turn) -> None:
-        """Warns once for each declared actor whose skipped outbox has a job, because its id may be a new one."""
-        actor = declared_as(turn.actor)
-        if actor in self._reported_submitters or not any(map(submits_job, turn.outbox_calls)):
-            return
-        self._reported_submitters.add(actor)
-        message = (
-            f"a retry of {turn.action[:64]!r} submitted a job that an earlier attempt has stored. The job keeps its "
-            "first id; if the handler uses the id, choose it with job_id"
-        )
-        self._kernel.emit(SubmissionSkipped(actor, message))
 
     def refusal(self, turn: Turn, workflow: Workflow) -> tuple[ErrorCode, str] | None:
         """Returns why the durable calls, jobs or message that a turn requests cannot be stored, or None if they can."""

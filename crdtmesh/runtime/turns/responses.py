@@ -10,9 +10,9 @@ from typing import Final
 from crdtmesh.common.nested_calls import DIVERGED
 from crdtmesh.crdts.errors import InvalidOperation
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.runtime.address import declared_as
 from crdtmesh.runtime.errors import ErrorCode
-from crdtmesh.runtime.events import EffectsDropped, OffersChanged
+from crdtmesh.runtime.events import OffersChanged
+from crdtmesh.runtime.hazards import Hazard
 from crdtmesh.runtime.messages import (
     CallFailure,
     Operations,
@@ -62,7 +62,6 @@ class Responses:
         self._rights = turns.results.rights
         self._state_access = turns.state_access
         self._event_writes = EventWriteAdvice(kernel)
-        self._reported_drops: set[EffectsDropped] = set()  # bounded by the declared actors
 
     def answered(self, host: Host, answers: Iterable[tuple[int, str, bytes, Operations]], *, now_ns: int) -> None:
         """Handles the results of turns, in the order in which the host sent them."""
@@ -124,10 +123,7 @@ class Responses:
     def _report_dropped_effects(self, turn: Turn, workflow: Workflow | None) -> None:
         """Reports that the calls and messages which `init` or `resolve` has requested will not run."""
         if turn.kind is TurnKind.OWN and workflow is not None and (workflow.effects or workflow.broadcast is not None):
-            declared = EffectsDropped(declared_as(turn.actor), turn.action)
-            if declared not in self._reported_drops:
-                self._reported_drops.add(declared)
-                self._kernel.emit(declared)
+            self._kernel.warn(Hazard.EFFECTS_DROPPED, turn.actor, turn.action)
 
     def _await_majority(self, activation: Activation, answer: tuple[int, str, bytes, Operations], now_ns: int) -> None:
         if not activation.late_answers:

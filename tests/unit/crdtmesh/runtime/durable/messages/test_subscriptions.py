@@ -6,7 +6,7 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import Channel, Kind
 from crdtmesh.runtime.errors import ErrorCode
-from crdtmesh.runtime.events import TopicMoved
+from crdtmesh.runtime.hazards import Hazard, HazardMet
 from crdtmesh.runtime.messaging.publishing import LINKS_NS_MAX
 from crdtmesh.runtime.workflow import Broadcast
 from tests.unit.crdtmesh.runtime.durable.messages.test_consumer_groups import acknowledge, consume, named, send
@@ -247,8 +247,8 @@ def test_node_warns_if_the_backlog_of_a_moved_topic_runs_its_old_method(kind, ba
     send(node, *backlog)
     host = node.connect(with_returns(["book"], "handle", kind))
     assert [[("handle", number) for number in backlog]] == consume([host], lambda: node.advance(25), 3)
-    warnings = [event for event in node.events if isinstance(event, TopicMoved)]
-    assert [TopicMoved(BILLS, "handle")] * len(backlog) == warnings
+    warnings = [event for event in node.events if isinstance(event, HazardMet)]
+    assert [HazardMet(Hazard.TOPIC_MOVED, BILLS, "handle")] * len(backlog) == warnings
 
 
 @pytest.mark.parametrize(("of_returns", "warns"), [("book", False), ("refund", True)], ids=["renamed", "split"])
@@ -258,4 +258,4 @@ def test_node_warns_if_no_method_takes_the_backlog_of_a_removed_method(of_return
     send(node, 0)
     node.connect(with_returns(["book"], of_returns, Kind.NAMED))
     node.advance(25)
-    assert warns == any(isinstance(event, TopicMoved) for event in node.events)
+    assert warns == any(isinstance(event, HazardMet) for event in node.events)
