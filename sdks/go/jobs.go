@@ -101,33 +101,11 @@ func Submit(ctx context.Context, actor Actor, action string, argument any, optio
 // Submit submits a job after this turn is committed, and returns the job's ID. See [Submit]. It panics, which fails
 // the turn, if the node would refuse the ID, a duration or the priority.
 func (t *Turn) Submit(actor Actor, action string, argument any, options ...CallOption) string {
-	options = t.withoutIdentity(options)
-	isNamed := termsOfCall(options).metadata[jobMetadata] != ""
-	id, options := jobOptions(options)
+	id, options := jobOptions(t.withoutIdentity(options))
 	if err := checkJobLimits(termsOfCall(options).metadata); err != nil {
 		panic(err.Error())
 	}
 	t.Effect(actor, action, argument, options...)
-	// Delayed jobs with one due time start in the order of their IDs, so these must begin with the time.
-	isDelayed := termsOfCall(options).scheduled > 1
-	if scope := t.metadata[scopeMetadata]; scope != "" && !isNamed && !isDelayed {
-		return t.nameChildJob(scope)
-	}
-	return id
-}
-
-// nameChildJob gives the last effect, a job that a job submits, an ID that is the same in every attempt, and returns it.
-// The node skips a submission that an earlier attempt has stored, so a new random ID would name no job.
-func (t *Turn) nameChildJob(scope string) string {
-	effects := t.asked().Effects
-	request := effects[len(effects)-1].Request
-	source, target := t.self.name, request.GetActor().GetId()
-	argument := fmt.Sprintf("%x", request.GetValue().GetValue())
-	id := digest(
-		t.OperationID(), scope, source.system, source.name, source.parent, strconv.Itoa(len(effects)),
-		target.GetSystem(), target.GetName(), target.GetParent(), request.GetActionName(), argument,
-	)
-	request.Metadata[jobMetadata] = id
 	return id
 }
 

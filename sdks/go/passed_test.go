@@ -6,7 +6,6 @@ import (
 	"maps"
 	"slices"
 	"testing"
-	"time"
 )
 
 // copyingJob returns the turn of a job, and options that copy all of its metadata.
@@ -53,25 +52,5 @@ func TestClientCallsWithCopiedMetadataHaveTheSameIDsInEveryAttempt(t *testing.T)
 	expected := []string{ids[0], ids[1], ids[1], ids[2]}
 	if got := attempt(nil, errors.New("timeout"), nil, nil); !slices.Equal(expected, got) {
 		t.Errorf("expected %v, got %v", expected, got)
-	}
-}
-
-func TestChildJobHasTheSameIDInEveryAttempt(t *testing.T) {
-	submit := func(turn *Turn) string { return turn.Submit(turn.Actor("ledger"), "book", 1) }
-	first, _ := copyingJob()
-	retry, _ := copyingJob()
-	id := submit(first)
-	if got := submit(retry); id != got {
-		t.Errorf("expected %s, got %s", id, got)
-	}
-	if id == submit(first) {
-		t.Error("two submissions of one attempt share an ID")
-	}
-}
-
-func TestDelayedChildJobHasAnIDThatBeginsWithTheTime(t *testing.T) {
-	turn, _ := copyingJob()
-	if id := turn.Submit(turn.Actor("ledger"), "book", 1, After(time.Hour)); id[11] != '-' {
-		t.Errorf("expected a time and a hyphen, got %s", id)
 	}
 }

@@ -16,7 +16,6 @@ from crdtmesh.common.call_metadata import (
     JOB_ERROR_METADATA,
     JOB_METADATA,
     MESSAGE_METADATA,
-    SCOPE_METADATA,
 )
 from crdtmesh.common.durations import Duration
 from crdtmesh.common.levels import OPERATION_METADATA
@@ -406,9 +405,6 @@ class Context(Generic[StateT]):
             named[JOB_ANSWERS_METADATA] = answers if isinstance(answers, str) else own_action_name(answers, self.ref)
         keep = at is None and delay is None
         self.effect(actor, action, payload, parent=parent, system=system, at=at, delay=delay, keep=keep, metadata=named)
-        # Delayed jobs with one due time start in the order of their ids, so these must begin with the time.
-        if keep and not job_id and (scope := self.metadata.get(SCOPE_METADATA)):
-            return self._asked().name_child_job(self.operation_id, scope, self.ref)
         return named[JOB_METADATA]
 
     def broadcast(

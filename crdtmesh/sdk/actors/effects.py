@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
 import math
 import secrets
 import time
@@ -70,19 +69,6 @@ class RequestedEffects:
             raise ValueError(f"at most {EFFECTS_MAX} effects a turn; use a broadcast, or fan out in several steps")
         request = invocation(target, action, payload, at=at, delay=delay, metadata=metadata, call_id=call_id)
         self.workflow.effects.add().request.CopyFrom(request)
-
-    def name_child_job(self, operation_id: str, scope: str, source: ActorRef) -> str:
-        """Gives the last effect, a job that a job submits, an id that is the same in every attempt. Returns that id.
-
-        The node skips a submission that an earlier attempt has stored, so a new random id would name no job.
-        """
-        request = self.workflow.effects[-1].request
-        target = request.actor.id
-        origin = (operation_id, scope, *source, str(len(self.workflow.effects)))
-        call = (target.system, target.name, target.parent, request.action_name, request.value.value.hex())
-        job_id = hashlib.sha256("\x1f".join((*origin, *call)).encode()).hexdigest()[:32]
-        request.metadata[JOB_METADATA] = job_id
-        return job_id
 
     def broadcast(self, topic: str, payload: Any, *, action: str, keep: bool, answers: str, message_id: str) -> None:
         """Sets the one message that the turn publishes after it is committed; see `Context.broadcast`."""

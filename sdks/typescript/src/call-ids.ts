@@ -119,7 +119,7 @@ function sha256(data: string | Uint8Array): string {
   return createHash('sha256').update(data).digest('hex')
 }
 
-export function digest(...parts: (string | number)[]): string {
+function digest(...parts: (string | number)[]): string {
   return sha256(parts.join(SEPARATOR)).slice(0, 32)
 }
 

@@ -2,7 +2,6 @@
 
 import { create } from '@bufbuild/protobuf'
 import type { Hosted } from './actors.js'
-import { digest } from './call-ids.js'
 import { checkDeletion } from './deletion.js'
 import { failureOf, type MeshError, needsNewerNode } from './errors.js'
 import { type ActorName, fullName } from './handles.js'
@@ -10,7 +9,6 @@ import { anyOf, invocation, type SendTerms } from './invocations.js'
 import { checkJobLimits, JOB_METADATA, type JobOptions, jobMetadata } from './jobs.js'
 import type { LogFields } from './logging.js'
 import { withoutIdentity } from './passed.js'
-import { encodePayload } from './payloads.js'
 import { traceIdOf } from './tracing.js'
 import { BroadcastSchema, SideEffectSchema, type Workflow, WorkflowSchema } from './wire/spawn/actors/protocol_pb.js'
 
@@ -255,17 +253,6 @@ export class Turn {
       metadata['crdtmesh.job-answers'] = options.answers
     }
     const { template, at, delay = 0 } = options
-    const scope = this.metadata['crdtmesh.scope']
-    // Delayed jobs with one due time start in the order of their ids, so these must begin with the time.
-    if (scope && !options.id && !at && !delay) {
-      // The node skips a submission that an earlier attempt of this job has stored, so a new random id would name no job.
-      const { system, name, parent } = this.self
-      const origin = [this.operationId, scope, system, name, parent, this.#asked().effects.length + 1]
-      const target = this.#target(actor, action, template)
-      const [, payload] = encodePayload(argument)
-      const call = [system, target.name, target.parent, action, Buffer.from(payload).toString('hex')]
-      metadata[JOB_METADATA] = digest(...origin, ...call)
-    }
     this.effect(actor, action, argument, {
       metadata,
       ...(template !== undefined && { template }),

@@ -73,17 +73,3 @@ test('the routes of jobs obey the limit of their action', async () => {
   while (steps.length < 4) await next()
   assert.deepEqual(steps, ['begin', 'end', 'begin', 'end'])
 })
-
-test('a child job has the same id in every attempt', () => {
-  const first = new Turn(self, { metadata })
-  const id = first.submit('ledger', 'book', 1)
-  assert.equal(new Turn(self, { metadata }).submit('ledger', 'book', 1), id)
-  assert.notEqual(first.submit('ledger', 'book', 1), id)
-  assert.equal(first.submit('ledger', 'book', 1, { id: 'own' }), 'own')
-})
-
-test('a delayed child job has an id that begins with the time', () => {
-  for (const options of [{ delay: 1000 }, { at: new Date() }]) {
-    assert.match(new Turn(self, { metadata }).submit('ledger', 'book', 1, options), /^[0-9a-f]{11}-/)
-  }
-})

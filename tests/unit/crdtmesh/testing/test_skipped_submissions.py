@@ -7,10 +7,11 @@ from crdtmesh.testing import ActorTestKit
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("start", ["send", "submit"])
 @pytest.mark.parametrize(
     ("method", "attempts", "warning_count"), [("submit", 3, 1), ("submit", 1, 0), ("effect", 3, 0)]
 )
-async def test_node_warns_once_of_a_skipped_submission(method, attempts, warning_count, caplog):
+async def test_node_warns_once_of_a_skipped_submission(start, method, attempts, warning_count, caplog):
     system = System("shop")
     charges = []
 
@@ -33,7 +34,7 @@ async def test_node_warns_once_of_a_skipped_submission(method, attempts, warning
                 raise ConnectionError
 
     async with ActorTestKit.running(system) as kit:
-        await kit.send("shop", "front", "order", delay=1)
+        await getattr(kit, start)("shop", "front", "order", delay=1)
         await kit.advance("1m")
 
     assert 1 == len(charges)
