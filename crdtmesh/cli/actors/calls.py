@@ -63,7 +63,7 @@ async def list_calls(client: Client, *, output: str, limit: int, **selected: Any
         calls, total = await _selected_calls(client, selection, limit, output)
     else:
         listed = await kept_calls_of(client.unary, limit, None)
-        calls, total = listed.calls, listed.total
+        calls, total, _ = listed
         if len(calls) >= total and listed.may_be_truncated():
             echo(_TRUNCATED, err=True)
     await message_fields(client).add([call.argument for call in calls])

@@ -120,11 +120,12 @@ def _selected(
 
 
 def _show(results: Sequence[Result], *, is_dry_run: bool) -> None:
-    for key, action, reason, _, effect, _ in results:
+    for result in results:
+        key, action, reason = result.key, result.action, result.reason
         if action != "unchanged" or reason:
             name, parent = split_entry_key(key.key)
             kind = f"instance of {parent}" if parent else key.type_name
-            detail = effect if is_dry_run and effect else reason
+            detail = result.effect if is_dry_run and result.effect else reason
             echo(visible(f"{action:7} {key.system}/{name} ({kind})" + (f": {detail}" if detail else "")))
 
 
@@ -132,9 +133,9 @@ def _summarize(results: Sequence[Result], *, output: str, is_dry_run: bool) -> N
     counts = Counter(result.action for result in results)
     if output == "json":
         entries = [
-            {"system": key.system, "key": key.key, "type": key.type_name, "action": action, "reason": reason}
-            | {"lost": lost, "effect": effect}
-            for key, action, reason, lost, effect, _ in results
+            {"system": each.key.system, "key": each.key.key, "type": each.key.type_name}
+            | {"action": each.action, "reason": each.reason, "lost": each.lost, "effect": each.effect}
+            for each in results
         ]
         click.echo(json.dumps({"dry_run": is_dry_run, "entries": entries}))
     else:
