@@ -6,6 +6,7 @@ A block lies between the lines `<!-- figures: NAME -->` and `<!-- end -->`.
 from __future__ import annotations
 
 import re
+import statistics
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
@@ -129,8 +130,8 @@ _SIZING_COLUMNS: Final = {
 _UNLIKE: Final = {("increments", key_value.PIPELINED)}
 _HEADLINE_KEYS: Final = "50,000 keys"
 
-_LEVEL_BELOW: Final = 1.1
-"""Figures that differ by a smaller factor are called level, because runs of the same code differ by more."""
+_LEVEL_FACTOR_MAX: Final = 1.1
+"""Figures that differ by at most this factor are called level, because runs of the same code differ by more."""
 
 _PEER_NAMES: Final = {
     "dramatiq": "Dramatiq",
@@ -161,7 +162,7 @@ def rendered(text: str, runs: Sequence[Run]) -> str:
             ("State", "Calls per second, 64 in flight", "Median latency, ms, one in flight"), _large_states(runs)
         ),
         "headlines": headlines,
-        "summary": _table(("Measurement", "crdtmesh", "Best peer", "crdtmesh is"), _summary(runs)),
+        "summary": _table(("Measurement", "Best peer", "Plain vs the peer", "Compiled vs the peer"), _summary(runs)),
         "sizing": _table(("", *_SIZING_COLUMNS), _sizing(runs)),
     }
     return _BLOCK.sub(lambda found: f"{found[1]}\n{blocks[found[2]]}\n\n", text)
@@ -199,9 +200,9 @@ def _lines(runs: Sequence[Run], case: str, cores: str = COMPILED) -> list[Fields
     return [line for run in first for line in run.lines if line["case"] == case]
 
 
-def _lines_by_run(runs: Sequence[Run], case: str) -> list[list[Fields]]:
-    """Returns the lines of a case for each run with compiled cores on the code of its first run."""
-    having = [run for run in runs if run.cores == COMPILED and any(line["case"] == case for line in run.lines)]
+def _lines_by_run(runs: Sequence[Run], case: str, cores: str = COMPILED) -> list[list[Fields]]:
+    """Returns the lines of a case for each run on the code of its first run."""
+    having = [run for run in runs if run.cores == cores and any(line["case"] == case for line in run.lines)]
     commit = next((run.commit for run in having if run.number == 1), "")
     return [[line for line in run.lines if line["case"] == case] for run in having if run.commit == commit]
 
@@ -259,18 +260,27 @@ def _large_states(runs: Sequence[Run]) -> Iterator[Sequence[str]]:
         yield title, *(_cell(lines[in_flight], measure) if lines else ABSENT for in_flight, measure in columns)
 
 
+def _best_peers(runs: Sequence[Run], case: str, measure: Measure, cores: str = COMPILED) -> list[Fields]:
+    """Returns for each run of a case the line of the peer with the best figure."""
+    by_run = _lines_by_run(runs, case, cores)
+    alike = [[line for line in lines if (case, line["base"]) not in _UNLIKE] for lines in by_run]
+    return [min(lines, key=partial(_advantage, measure=measure)) for lines in alike]
+
+
+def _peers(lines: Iterable[Fields]) -> str:
+    return " or ".join(sorted({_peer(line) for line in lines}))
+
+
 def _headlines(runs: Sequence[Run]) -> Iterator[Sequence[str]]:
     for title, case, measure in HEADLINES:
-        alike = [[line for line in lines if (case, line["base"]) not in _UNLIKE] for lines in _lines_by_run(runs, case)]
-        best = [min(lines, key=partial(_advantage, measure=measure)) for lines in alike]
+        best = _best_peers(runs, case, measure)
         if not best:
             yield title, ABSENT, "", "", ""
             continue
-        peers = " or ".join(sorted({_peer(line) for line in best}))
         ours = _span([line[measure.subject_field] for line in best]) + measure.unit
         theirs = _span([line[measure.base_field] for line in best]) + measure.unit
         verdict = _verdict([_advantage(line, measure) for line in best])
-        yield title, ours, f"{peers}: {theirs}", verdict, str(len(best))
+        yield title, ours, f"{_peers(best)}: {theirs}", verdict, str(len(best))
     repeated = [run for run in runs if run.step != "memory"]  # that step runs once, and goes on to more keys
     memory = [line for lines in _lines_by_run(repeated, "node_memory_bytes") for line in lines]
     sizes_mb = [line["subject_rate"] / 1e6 for line in memory if line["subject"] == _HEADLINE_KEYS]
@@ -279,15 +289,30 @@ def _headlines(runs: Sequence[Run]) -> Iterator[Sequence[str]]:
 
 
 def _summary(runs: Sequence[Run]) -> Iterator[Sequence[str]]:
-    titles = {title for title, case, _ in HEADLINES if case in _SUMMARY_CASES}
-    yield from ((title, *cells) for title, *cells, _ in _headlines(runs) if title in titles)
+    """Yields the README's rows. Each kind of cores is compared with the peer of its own runs."""
+    for title, case, measure in HEADLINES:
+        if case in _SUMMARY_CASES:
+            plain = _best_peers(runs, case, measure, PLAIN)
+            compiled = _best_peers(runs, case, measure, COMPILED)
+            yield title, _peers(plain + compiled), _summary_cell(plain, measure), _summary_cell(compiled, measure)
     title = "A node's memory with a million instances of 490 bytes"
-    ours = _readings(runs, "large_volume", "orders").get("memory")
-    theirs = _readings(runs, "large_volume", "redis_orders").get("memory")
-    if ours and theirs:
-        yield title, f"{number(ours)} MB", f"Redis: {number(theirs)} MB", _verdict([theirs / ours])
-    else:
-        yield title, ABSENT, "", ""
+    yield title, "Redis", _memory_cell(runs, PLAIN), _memory_cell(runs, COMPILED)
+
+
+def _summary_cell(lines: Sequence[Fields], measure: Measure) -> str:
+    """Formats the figures of the median run, and says who is ahead."""
+    if not lines:
+        return ABSENT
+    ranked = sorted(lines, key=partial(_advantage, measure=measure))
+    median = ranked[(len(ranked) - 1) // 2]
+    standing = _standing([_advantage(line, measure) for line in lines])
+    return f"{number(median[measure.subject_field])} vs {number(median[measure.base_field])}{measure.unit}: {standing}"
+
+
+def _memory_cell(runs: Sequence[Run], cores: str) -> str:
+    ours = _readings(runs, "large_volume", "orders", cores).get("memory")
+    theirs = _readings(runs, "large_volume", "redis_orders", cores).get("memory")
+    return f"{number(ours)} vs {number(theirs)} MB: {_standing([theirs / ours])}" if ours and theirs else ABSENT
 
 
 def _sizing(runs: Sequence[Run]) -> Iterator[Sequence[str]]:
@@ -296,8 +321,9 @@ def _sizing(runs: Sequence[Run]) -> Iterator[Sequence[str]]:
         yield title, *(number(column[name]) if name in column else "" for column in columns)
 
 
-def _readings(runs: Sequence[Run], step: str, case: str) -> dict[str, float]:
-    return {line["subject"]: line["subject_rate"] for line in _lines([run for run in runs if run.step == step], case)}
+def _readings(runs: Sequence[Run], step: str, case: str, cores: str = COMPILED) -> dict[str, float]:
+    lines = _lines([run for run in runs if run.step == step], case, cores)
+    return {line["subject"]: line["subject_rate"] for line in lines}
 
 
 def _span(figures: Sequence[float], text_of: Callable[[float], str] = number) -> str:
@@ -306,14 +332,21 @@ def _span(figures: Sequence[float], text_of: Callable[[float], str] = number) ->
     return low if low == high else f"{low} to {high}"
 
 
-def _verdict(advantages: Sequence[float]) -> str:
-    """Says who is ahead, if every run agrees on that and some run shows a clear lead."""
-    if min(advantages) > 1 and max(advantages) >= _LEVEL_BELOW:
-        return f"ahead by a factor of {_span(advantages, '{:.1f}'.format)}"
-    factors = [1 / advantage for advantage in advantages]
-    if min(factors) > 1 and max(factors) >= _LEVEL_BELOW:
-        return f"behind by a factor of {_span(factors, '{:.1f}'.format)}"
+def _standing(advantages: Sequence[float]) -> str:
+    """Says "ahead" or "behind" if every run agrees on that and the median lead exceeds a tenth, or else "level"."""
+    median = statistics.median(advantages)
+    if min(advantages) > 1 and round(median, 2) > _LEVEL_FACTOR_MAX:
+        return "ahead"
+    if max(advantages) < 1 and round(1 / median, 2) > _LEVEL_FACTOR_MAX:
+        return "behind"
     return "level"
+
+
+def _verdict(advantages: Sequence[float]) -> str:
+    """Says who is ahead, and by how much."""
+    standing = _standing(advantages)
+    factors = [max(advantage, 1 / advantage) for advantage in advantages]
+    return standing if standing == "level" else f"{standing} by a factor of {_span(factors, '{:.1f}'.format)}"
 
 
 def _memory(runs: Sequence[Run]) -> str:

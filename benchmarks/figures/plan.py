@@ -54,8 +54,8 @@ def _actor_calls(name: str, module: str) -> Step:
     return Step(name, "actor_calls", cases, (*peers.RAY, *peers.RESTATE, *peers.OFFLINE), seconds=1.0, is_offline=True)
 
 
-def _key_value(case: str, cores: tuple[str, ...] = (COMPILED,)) -> Step:
-    return Step(case, "key_value", (case,), key_value.COMPARISONS[case].needs, cores)
+def _key_value(case: str) -> Step:
+    return Step(case, "key_value", (case,), key_value.COMPARISONS[case].needs)
 
 
 def _failover(case: str, needs: tuple[peers.Peer, ...] = ()) -> Step:
@@ -70,19 +70,23 @@ def _headline(step: Step) -> Step:
     return replace(step, runs=HEADLINE_RUNS)
 
 
+def _in_readme(step: Step) -> Step:
+    return replace(step, cores=(COMPILED, PLAIN))
+
+
 # The most important come first, because a run with a budget may not reach the last steps.
 STEPS: Final = (
-    _headline(_actor_calls("own_node", actor_calls.OWN_NODE)),
-    _headline(_actor_calls("shared_actors", "three_nodes")),
+    _in_readme(_headline(_actor_calls("own_node", actor_calls.OWN_NODE))),
+    _in_readme(_headline(_actor_calls("shared_actors", "three_nodes"))),
     _actor_calls("actors", actor_calls.OURS),
-    _headline(_key_value("increments", (COMPILED, PLAIN))),
+    _in_readme(_headline(_key_value("increments"))),
     _headline(_key_value("batch_increments")),
     _key_value("reads"),
     _key_value("compare_and_set"),
-    _headline(Step("jobs", "other_systems", ("dramatiq_jobs",), peers.DRAMATIQ)),
+    _in_readme(_headline(Step("jobs", "other_systems", ("dramatiq_jobs",), peers.DRAMATIQ))),
     _failover("writer_crash", peers.ETCD),
     _headline(_partition("writer_partition_fast")),
-    _headline(_partition("writer_partition")),
+    _in_readme(_headline(_partition("writer_partition"))),
     _headline(_failover("writer_silence", peers.ETCD)),
     _headline(Step("small_memory", "scale", ("node_memory_bytes",), keys=50_000)),
     Step("memory", "scale", ("node_memory_bytes",), keys=500_000),
@@ -97,5 +101,5 @@ STEPS: Final = (
     Step("convergence", "convergence", ("three",), seconds=0.6),
     Step("scale", "scale", ("restart", "join"), pairs=1, seconds=0.6),
     Step("volume", "volume", volume.CASES, (*peers.REDIS, *peers.ETCD), keys=100_000),
-    Step("large_volume", "volume", ("orders", "redis_orders"), peers.REDIS, keys=1_000_000),
+    _in_readme(Step("large_volume", "volume", ("orders", "redis_orders"), peers.REDIS, keys=1_000_000)),
 )

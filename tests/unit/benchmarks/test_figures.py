@@ -60,7 +60,8 @@ def test_headline_shows_the_best_peer_and_says_who_is_ahead(rate, verdict):
     [
         ((4100, 6150, 5000), "4,100 to 6,150/s | ahead by a factor of 2.0 to 3.0 | 3 |"),
         ((4100, 24600, 4100), "4,100 to 24,600/s | level | 3 |"),
-        ((12700, 14800, 13500), "12,700 to 14,800/s | behind by a factor of 1.0 to 1.2 | 3 |"),
+        ((12700, 14800, 13500), "12,700 to 14,800/s | level | 3 |"),
+        ((12700, 14800, 14000), "12,700 to 14,800/s | behind by a factor of 1.0 to 1.2 | 3 |"),
     ],
 )
 def test_headline_gives_the_range_of_its_runs_and_is_level_if_they_disagree(rates, cells):
@@ -95,7 +96,15 @@ def test_sizing_table_and_summary_show_a_million_orders_beside_redis():
     runs = [dataclasses.replace(run, step="large_volume")]
 
     assert "| Resident memory, MB |  |  |  |  | 1,200 | 600 |" in block("sizing", runs)
-    assert "| 1,200 MB | Redis: 600 MB | behind by a factor of 2.0 |" in block("summary", runs)
+    assert "| Redis | not measured | 1,200 vs 600 MB: behind |" in block("summary", runs)
+
+
+def test_summary_shows_the_median_run_of_each_installation():
+    runs = [run_of("dramatiq_jobs", {"base_rate": rate}) for rate in (4100, 6150, 5000)]
+    runs = [dataclasses.replace(run, number=number) for number, run in enumerate(runs, 1)]
+    runs.append(run_of("dramatiq_jobs", {"subject_rate": 2200}, cores="plain"))
+
+    assert "| Dramatiq | 2,200 vs 2,000/s: level | 12,300 vs 5,000/s: ahead |" in block("summary", runs)
 
 
 def test_large_state_is_shown_as_a_multiple_of_the_small_one():
