@@ -29,6 +29,7 @@ from crdtmesh.sdk.entries.declared_actors import (
     presented,
     type_url_of,
 )
+from crdtmesh.sdk.entries.read_values import decoded_state
 from crdtmesh.sdk.entries.tables import CALLS, ENTRIES, EVENTS, Entry, Tables, is_locked
 from crdtmesh.sdk.errors import LimitReached
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
@@ -366,7 +367,7 @@ class Mirror:
             await self._look_up(event.key)
         actor, _ = self._declared.get(owner_of(event.key), (None, ()))
         declared, type_url = None if actor is None else actor.format, type_url_of(event.value)
-        value, is_outdated = presented(declared, type_url, event.value)
+        value, is_outdated = presented(declared, type_url, decoded_state(event.value))
         if event.type_name == _OPAQUE_TYPE:
             self.outdated.record(event.key, type_url, None if declared is None else is_outdated)
         if type(value) in (list, tuple):

@@ -7,6 +7,7 @@ from dataclasses import field, make_dataclass
 import pytest
 
 from crdtmesh.sdk import evolves
+from crdtmesh.wire import payloads
 from tests.unit.crdtmesh.sdk.deployments import deployment, plain, release
 
 
@@ -118,6 +119,7 @@ async def test_all_readers_show_a_state_that_has_passed_the_upcaster_of_a_nested
     async with deployment(release(kind)) as mesh:
         await mesh.put("a", f0=7, lines=[{"cents": 200}])
         assert ([{"f0": 7}], 0) == await mesh.mirrored("SELECT f0 FROM cart")
-        assert {"f0": 7, "lines": [{"cents": 200}], "saved": []} == await mesh.stored("a")
+        type_url, data, _ = await mesh.stored("a")  # the form that earlier releases return
+        assert {"f0": 7, "lines": [{"cents": 200}], "saved": []} == payloads.decode(type_url, data)
         async with mesh.client.live("shop", parent="cart", of=kind) as typed:
             assert kind(7, [line(200)]) == typed["a"]

@@ -39,6 +39,6 @@ async def warn_of_outdated_entries(client: Client, system: str, entries: Sequenc
         counts: Counter[str] = Counter()
         for entry in states:
             declared = formats.get(owner_of(entry.key))
-            if declared is not None and not declared.is_current(type_url_of(entry.value), entry.value):
+            if declared is not None and not declared.is_current(type_url_of(entry.value), decoded_state(entry.value)):
                 counts[owner_of(entry.key)] += 1
         warn_of_outdated(counts, system)

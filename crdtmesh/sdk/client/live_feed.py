@@ -28,7 +28,7 @@ from crdtmesh.sdk.entries.declared_actors import (
     type_url_of,
 )
 from crdtmesh.sdk.entries.live_tables import DELETED, LiveTables, Row
-from crdtmesh.sdk.entries.read_values import readable
+from crdtmesh.sdk.entries.read_values import decoded_state
 from crdtmesh.sdk.entries.tables import Entry
 from crdtmesh.sdk.errors import (
     CallError,
@@ -243,7 +243,7 @@ class LiveFeed:
         _, plain = values.plain_from_value(change.value)
         if holds_losing_siblings(key.type, plain) and not self._request.type:
             return (name, key.type), None
-        return (name, key.type), Stored(readable(plain), type_url_of(plain))
+        return (name, key.type), Stored(decoded_state(plain), type_url_of(plain))
 
     def _store(self, changes: dict[Entry, Stored | None], moved: Iterable[Row] = ()) -> None:
         rows: dict[Row, Any] = dict.fromkeys(moved, DELETED)

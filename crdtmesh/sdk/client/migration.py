@@ -16,6 +16,7 @@ from crdtmesh.common.dropped_fields import field_steps
 from crdtmesh.common.state_formats import formats_differ, parse_format
 from crdtmesh.sdk.client.client import Client
 from crdtmesh.sdk.entries.declared_actors import declared_actor, type_url_of
+from crdtmesh.sdk.entries.read_values import decoded_state
 from crdtmesh.sdk.errors import CallError, Forbidden, HandlerError, InvalidOperation, InvalidRequest
 from crdtmesh.sdk.names import nearest
 from crdtmesh.sdk.state import StateEntry
@@ -110,7 +111,11 @@ class Migration:
         assert declared is not None
         async for page in self._pages(actor):
             states = [each for each in page if each.type_name == _OPAQUE_TYPE and type_url_of(each.value)]
-            due = [each for each in states if self.drop or not declared.is_current(type_url_of(each.value), each.value)]
+            due = [
+                each
+                for each in states
+                if self.drop or not declared.is_current(type_url_of(each.value), decoded_state(each.value))
+            ]
             self.checked += len(states) - len(due)
             self._progressed(self.checked)
             pending = iter(due)

@@ -35,6 +35,17 @@ class JsonState(dict[str, Any]):
 
 
 def readable(value: PlainValue) -> Any:
+    """Like `decoded_state`, but leaves a state with versions of nested classes as type URL, bytes and tags.
+
+    Reads and watches have always returned such a state in that form, so programs decode it themselves.
+    """
+    match value:
+        case [str(type_url), bytes(), Mapping()] if type_url.count("/") == 1:
+            return decoded_state(value)
+    return value
+
+
+def decoded_state(value: Any) -> Any:
     """Returns an entry's value, with an opaque state decoded as a `JsonState` or a protobuf message.
 
     A message whose class this process has not loaded is returned as type URL, bytes and tags.
