@@ -27,6 +27,7 @@ def warn_of_outdated(counts: Mapping[str, int], system: str) -> None:
 async def warn_of_outdated_entries(client: Client, system: str, entries: Sequence[StateEntry]) -> None:
     """Warns of the entries that are printed as stored, although a running host would read them differently."""
     from crdtmesh.sdk.entries.declared_actors import declared_actor, owner_of, type_url_of
+    from crdtmesh.sdk.entries.read_values import decoded_state
     from crdtmesh.wire.gen.crdtmesh.v1.actors_pb2 import ListActorsRequest
 
     states = [entry for entry in entries if type_url_of(entry.value)]
