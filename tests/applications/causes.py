@@ -62,8 +62,12 @@ def explains(application: Application, history: History, failure: Failure) -> bo
     if not actor:
         return False
     is_absent = any(each.overlaps(started_s - _COMMIT_S, ended_s) for each in history.absences)
-    if error == "CallTimeout":  # an actor can wait only for those with later names
-        return is_absent or any(each.target >= actor and each.overlaps(started_s, ended_s) for each in history.waits)
+    # An actor can wait only for those with later names.
+    has_waited = any(each.target >= actor and each.overlaps(started_s, ended_s) for each in history.waits)
+    if error == "CallTimeout":
+        return is_absent or has_waited
+    if error == "MailboxFull":  # reference/overload.md: a queue refuses the calls that would time out
+        return has_waited
     return is_absent and application.actor(actor).is_remote and error in _OF_A_HOST
 
 

@@ -112,6 +112,20 @@ def test_fault_explains_only_its_own_errors_at_its_time(error, at_s, expected):
     assert expected == violated("client", attempts=[], failures=[of_the_operator], disruptions=partition)
 
 
+@pytest.mark.parametrize(
+    ("periods", "expected"),
+    [
+        ({"waits": [Period("wait", "a", 10, 14)]}, []),
+        ({"waits": [Period("wait", "a", 0, 4)]}, ["error_has_a_cause"]),
+        ({"disruptions": [Period("partition", "n1", 10, 14)]}, ["error_has_a_cause"]),
+    ],
+)
+def test_only_a_slow_handler_explains_an_overload(periods, expected):
+    refused = Attempt(UNIT, "", 11, outcome="not_applied", error="MailboxFull", ended_s=12)
+
+    assert expected == violated("client", attempts=[refused], **periods)
+
+
 def test_one_way_call_may_be_lost_only_in_a_fault():
     assert ["one_way_call_arrives"] == violated("one-way")
     assert [] == violated("one-way", disruptions=[Period("crash host", "n1", 0, 1)])
