@@ -208,7 +208,9 @@ class Announcements:
         self._live: dict[str, str] = {}
         self.read_only: Collection[str] = ()
         self._lost: Collection[str] = ()
-        self._abilities: Mapping[str, Collection[Ability]] = {}
+        # What gossip last said of each node. An absent node stays until its announcement arrives or is cleared,
+        # because a joining node whose source fails would otherwise take that source for the oldest version.
+        self._abilities: dict[str, Collection[Ability]] = {}
 
     def set_entry(self, node: str, value: Any) -> bool:
         """Records the replicated value in which a node announces its actors. A malformed value counts as absent.
@@ -216,6 +218,8 @@ class Announcements:
         Returns True if it equals the node's previous announcement, except perhaps for the topics.
         """
         before, entry = self._entries.get(node), _read(value)
+        if node not in self._live:
+            self._abilities.pop(node, None)
         if entry is None:
             self._entries.pop(node, None)
             return False
@@ -250,11 +254,11 @@ class Announcements:
 
     def knows_abilities(self, node: str) -> bool:
         """Whether a node has advertised its features, by gossip or in an announcement."""
-        return node in self._live or node in self._entries
+        return node in self._abilities or node in self._entries
 
     def _is_able(self, node: str, ability: Ability) -> bool:
-        if node in self._live:
-            return ability in self._abilities.get(node, ABILITIES)
+        if node in self._abilities:
+            return ability in self._abilities[node]
         return node in self._entries and ability in self._entries[node].abilities
 
     def set_live(
@@ -273,7 +277,8 @@ class Announcements:
             lost: the nodes that became unreachable without announcing their departure.
         """
         self._live = dict(starts)
-        self._abilities = dict(abilities)
+        self._abilities = {node: known for node, known in self._abilities.items() if node not in self._entries}
+        self._abilities.update({node: abilities.get(node, ABILITIES) for node in starts})
         self.read_only = read_only
         self._lost = lost
 

@@ -157,8 +157,10 @@ class PendingRoutes:
 
     def to_store(self, turn: Turn, route: Route, type_url: str, payload: bytes) -> Answer:
         """Returns what to store with the operation id of a turn that has a route and this result."""
-        # Version 0.4.0 would return a record to the caller as a result.
-        if turn.activation is None or turn.activation.key is None or not self._kernel.gate_0_5.is_open:
+        # Version 0.4.0 would return a record to the caller as a result. A member whose version is unknown does not
+        # count, because without the record a retry takes a failed route for a success.
+        gate = self._kernel.gate_0_5
+        if not is_stateful(turn) or (gate.proven_older and not gate.is_open):
             return _SUCCEEDED
         actor = self._target(turn, route)
         record = _Record(

@@ -201,6 +201,21 @@ async def test_gate_stays_open_when_a_voter_without_an_announcement_fails_and_af
     assert gate.is_open
 
 
+async def test_joining_node_remembers_the_version_of_a_voter_that_fails_before_its_announcement(bench: Bench) -> None:
+    runtime = bench.engine.runtime
+    announcer = _announcer(bench)
+    announcer.members_changed({"a": "00", "b": "01"}, {"b": ABILITIES - {Ability.RELEASE_0_7}})
+    _voters(bench, announcer, "b")
+
+    announcer.members_changed({"a": "00"})
+    assert runtime.gate_0_6.is_open
+    assert {"b"} == runtime.gate_0_7.proven_older
+
+    _older_announcement(bench, "b")
+    announcer.entry_changed(entry_key("b"))
+    assert not runtime.gate.is_open
+
+
 async def test_gate_closes_when_a_single_node_meets_an_older_mesh(bench: Bench) -> None:
     announcer = _announcer(bench)
     _voters(bench, announcer, "a")

@@ -306,10 +306,21 @@ def test_new_task_waits_instead_of_displacing_the_pin_of_a_pending_route(node, h
 
 def test_no_route_is_stored_beside_an_older_node(node, host, monkeypatch):
     monkeypatch.setattr(node.runtime.gate_0_5, "older", ["b"])
+    monkeypatch.setattr(node.runtime.gate_0_5, "proven_older", {"b"})
     node.call(DESK, "echo", extra=ONCE)
     pipe(host, VAULT)
     fail(host)
     assert STATE_REPEATED == node.reply(node.call(DESK, "echo", extra=ONCE)).type_url
+
+
+def test_retry_repeats_a_route_beside_a_member_of_unknown_version(node, host, monkeypatch):
+    monkeypatch.setattr(node.runtime.gate_0_5, "older", ["b"])
+    node.call(LIST, "echo", extra=ONCE)
+    pipe(host, VAULT)
+    fail(host)
+    retry = node.call(LIST, "echo", extra=ONCE)
+    assert VAULT == succeed(host).actor
+    assert b"booked" == node.reply(retry).payload
 
 
 def test_effects_that_copy_the_id_of_a_route_are_all_applied(node, host):
