@@ -320,6 +320,10 @@ actor.effects_may_repeat
     A stateless actor's task uses a `call_id`, and pipes or forwards. A retry can apply its durable effects twice.
   > Give the actor a state, so that a retry repeats only the pipe or forward.
 
+actor.list_truncated
+    A client's list of waiting work ended at 1,000 durable messages, or at 1,000 timers of one node. So did its count.
+  > List an actor's messages with `crdtmesh calls --actor`. Timers that are not listed still run.
+
 actor.submission_skipped
     A retry of a stateless actor submitted a job again. The job runs under its first id, so a new id names no job.
   > If the handler uses the id that `submit` returns, choose that id with `job_id=`. Otherwise nothing.

@@ -94,7 +94,9 @@ class CallCommands:
         found = self._list.local_report()
 
         def received(responses: Mapping[str, Response]) -> None:
+            self._list.warn_if_full(found, selection)
             for theirs in _reports(responses):
+                self._list.warn_if_full(theirs, selection)
                 found.merge(theirs)
             rows, total = self._list.rows(count, found, selection)
             self._replies.hold(turn, "", values.encode([total, rows]))

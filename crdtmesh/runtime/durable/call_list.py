@@ -31,6 +31,7 @@ from crdtmesh.runtime.durable.projections import id_of as stuck_id
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
 from crdtmesh.runtime.durable.task import ScheduledCall, time_of
 from crdtmesh.runtime.durable.timers import Timers
+from crdtmesh.runtime.hazards import Hazard
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.pauses import Selector
 from crdtmesh.runtime.state.durable_calls import NOTHING, CallKind
@@ -192,6 +193,13 @@ class CallList:
             attempts.setdefault(id_of(task.key), (True, "", 0))
         return LocalCallReport(list(islice(chain(self._stuck_rows(), self._timer_rows()), REPORTED_ROWS_MAX)), attempts)
 
+    def warn_if_full(self, report: LocalCallReport, selection: Selection) -> None:
+        """Warns if a list selects timers, and one node's report has reached its limit of rows."""
+        selects_timers = selection.kind in ("", CallKind.TIMER) and selection.phase in ("", WAITING)
+        if selects_timers and len(report.rows) >= REPORTED_ROWS_MAX:
+            last = report.rows[-1]
+            self._kernel.warn(Hazard.LIST_TRUNCATED, ActorAddress(last.system, last.actor, last.parent), last.action)
+
     def rows(
         self, count: int, report: LocalCallReport, selection: Selection = EVERYTHING
     ) -> tuple[list[ListedCall], int]:
@@ -293,7 +301,12 @@ class CallList:
         if selection.phase not in ("", WAITING, RUNNING):
             return []
         keys = [(time_of(key), key) for key, indexed in self._index.items() if selection.matches(*indexed[:3])]
-        keys += self._messages.keys(MESSAGES_LISTED_MAX, partial(selection.matches, CallKind.MESSAGE))
+        messages = self._messages.keys(MESSAGES_LISTED_MAX + 1, partial(selection.matches, CallKind.MESSAGE))
+        if len(messages) > MESSAGES_LISTED_MAX:
+            _, omitted_key = messages.pop()
+            if (omitted := self._messages.find(omitted_key)) is not None:
+                self._kernel.warn(Hazard.LIST_TRUNCATED, omitted.actor, omitted.action)
+        keys += messages
         if selection.phase:
             return [item for item in keys if self._is_running(item[1], report) is (selection.phase == RUNNING)]
         return keys

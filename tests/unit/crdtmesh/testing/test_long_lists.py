@@ -6,7 +6,7 @@ from crdtmesh.cli.actors import calls
 from crdtmesh.cli.actors.dead_letters import Selection
 from crdtmesh.edge.grpc_api import kept_calls
 from crdtmesh.runtime.durable import call_list
-from crdtmesh.sdk import Context, Retry, System, action, listens
+from crdtmesh.sdk import Context, Retry, System, action, listens, timer
 from crdtmesh.sdk.client.kept_calls import kept_calls_of
 from crdtmesh.testing import ActorTestKit, simulated
 from crdtmesh.ui import work
@@ -78,3 +78,29 @@ async def test_drop_by_id_finds_a_message_after_a_backlog(backlog, capsys):
     assert "dropped 1" in capsys.readouterr().out
     assert [] == (await work.calls(backlog.unary, {"action": "apologize"}, 10))["calls"]
     assert call_list.MESSAGES_LISTED_MAX == (await kept_calls_of(backlog.unary, 1, None)).total
+
+
+async def test_node_warns_only_of_a_list_that_omits_messages(backlog, caplog):
+    await work.calls(backlog.unary, {"action": "confirm"}, 10)
+    assert "actor.list_truncated" not in caplog.messages
+    assert 1_000 == (await work.calls(backlog.unary, {}, 10))["count"]
+    assert "actor.list_truncated" in caplog.messages
+
+
+@pytest.mark.parametrize(("count", "kind", "warns"), [(3, "", True), (1, "", False), (3, "job", False)])
+async def test_node_warns_only_of_a_list_that_may_omit_timers(count, kind, warns, monkeypatch, caplog):
+    monkeypatch.setattr(call_list, "REPORTED_ROWS_MAX", 2)
+    timed = System("shop")
+
+    @timed.actor("sensor", unnamed=True)
+    class Sensor:
+        @timer(every="1h")
+        def poll(self, ctx: Context) -> None:
+            pass
+
+    async with ActorTestKit.running(timed) as kit:
+        for number in range(count):
+            await kit.spawn("shop", f"sensor-{number}", parent="sensor")
+        await kit.advance(1)
+        await work.calls(kit.unary, {"kind": kind}, 10)
+    assert warns == ("actor.list_truncated" in caplog.messages)
