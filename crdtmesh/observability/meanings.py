@@ -324,6 +324,10 @@ actor.list_truncated
     A client's list of waiting work ended at 1,000 durable messages, or at 1,000 timers of one node. So did its count.
   > List an actor's messages with `crdtmesh calls --actor`. Timers that are not listed still run.
 
+actor.false_mismatch
+    A compare-and-set expected an actor's current state, but failed because this node's copy was behind.
+  > Repeat it. Nothing was written, and the node now has the state.
+
 actor.submission_skipped
     A retry of a stateless actor submitted a job again. The job runs under its first id, so a new id names no job.
   > If the handler uses the id that `submit` returns, choose that id with `job_id=`. Otherwise nothing.

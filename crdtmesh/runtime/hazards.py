@@ -16,6 +16,7 @@ class Hazard(enum.Enum):
 
     EFFECTS_DROPPED = "actor.effects_dropped"
     EFFECTS_MAY_REPEAT = "actor.effects_may_repeat"
+    FALSE_MISMATCH = "actor.false_mismatch"
     LIST_TRUNCATED = "actor.list_truncated"
     OFFLINE_EFFECT = "actor.offline_effect"
     REPLY_REPEATED = "actor.reply_repeated"

@@ -54,7 +54,6 @@ from crdtmesh.runtime.routing.lifecycle import Lifecycle
 from crdtmesh.runtime.routing.pacer import Pacer, Start
 from crdtmesh.runtime.routing.peers import PeerCalls, store_refusal_code
 from crdtmesh.runtime.routing.remote_calls import RemoteCalls
-from crdtmesh.runtime.routing.state_edits import for_hosts
 from crdtmesh.runtime.routing.state_wait import may_replace_state, must_wait
 from crdtmesh.runtime.routing.targets import TargetSelector, may_wait
 from crdtmesh.runtime.routing.unplaced import RIGHTS_AWAITED, Unplaced
@@ -67,6 +66,7 @@ from crdtmesh.runtime.turns.dispatch import Turns
 from crdtmesh.runtime.turns.queue_advice import record_nested_call
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.site_pauses import pause_refusal
+from crdtmesh.runtime.turns.state_edits import for_hosts
 from crdtmesh.runtime.turns.turnless_updates import TurnlessUpdates
 
 MS_NS: Final = 1_000_000

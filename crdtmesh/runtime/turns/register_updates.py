@@ -23,8 +23,10 @@ from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.outputs import EntryKey, EventRun
 from crdtmesh.replication.state.expiry import expires_ms, expiry_key
 from crdtmesh.replication.update import Update
+from crdtmesh.runtime.address import address_of
 from crdtmesh.runtime.definition import OPAQUE_TYPE
 from crdtmesh.runtime.events import StateConflict
+from crdtmesh.runtime.hazards import Hazard
 from crdtmesh.runtime.messages import STATE_CHANGED, STATE_REPEATED, STATE_UNCHANGED
 from crdtmesh.runtime.registry.kernel import Kernel, Need
 from crdtmesh.runtime.registry.records import Activation, Turn
@@ -37,6 +39,7 @@ from crdtmesh.runtime.turns.deduplication import Deduplication
 from crdtmesh.runtime.turns.history_writes import end_generation, ends_with_update, needs_truncation, record_update
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.results import refusal
+from crdtmesh.runtime.turns.state_edits import describes
 from crdtmesh.runtime.turns.superseded_states import save_superseded
 
 StateEncoder = Callable[[str, PlainValue], bytes]
@@ -211,6 +214,8 @@ class RegisterUpdates:
         for operation in update.operations:
             require_operation(OPAQUE_TYPE, operation, _OPERATIONS)
             if operation.name == _COMPARE and values.encode(value) != values.encode(operation.arguments[0]):
+                if opaque.is_state(value) and describes(operation.arguments[0], opaque.from_plain(value)):
+                    self._kernel.warn(Hazard.FALSE_MISMATCH, address_of(update.key.system, update.key.key), _COMPARE)
                 return STATE_UNCHANGED, before
             value = operation.arguments[-1] if operation.arguments else None
         is_idle = before is None and value is None and not has_swap(update.operations)

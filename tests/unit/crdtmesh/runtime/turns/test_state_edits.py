@@ -5,6 +5,7 @@ import pytest
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.errors import Outcome
+from crdtmesh.runtime.hazards import Hazard, HazardMet
 from crdtmesh.runtime.state.linearizable_registers import current
 from crdtmesh.runtime.state.opaque_state import OpaqueState, to_plain
 from crdtmesh.sdk.entries.json_values import plain_json
@@ -56,3 +57,27 @@ def test_edit_that_a_host_could_not_read_is_refused(value):
 def test_compare_and_set_expects_the_printed_form_or_a_bare_object(expected, result):
     _, printed = edit("compare_and_set", expected, EDITED)
     assert result == printed
+
+
+def hazards(node):
+    return [event.hazard for event in node.events if isinstance(event, HazardMet)]
+
+
+def stored_json(value):
+    return to_plain(OpaqueState(URL, payloads.encode(value)[1]))
+
+
+@pytest.mark.parametrize(("expected", "warnings", "result"), [(2, [Hazard.FALSE_MISMATCH], 3), (1, [], 2), (7, [], 2)])
+def test_lagging_node_warns_of_a_false_mismatch_and_a_repeat_succeeds(expected, warnings, result):
+    mesh = Cluster()
+    mesh.add("a", "1")
+    writer, lagging = mesh.nodes["a"], mesh.nodes["b"]
+    writer.update(TILL_KEY, "set", stored_json({"count": 1}))
+    mesh.deliver()
+    writer.update(TILL_KEY, "set", stored_json({"count": 2}))  # not delivered yet
+    for _ in range(2):
+        lagging.update(TILL_KEY, "compare_and_set", {"count": expected}, {"count": 3})
+        mesh.deliver()
+        mesh.advance(200)
+    assert warnings == hazards(lagging)
+    assert {"count": result} == plain_json(current(lagging.replica.read(TILL_KEY))[0])["value"]

@@ -64,13 +64,13 @@ def _as_state_writes(operations: Sequence[Operation], before: OpaqueState) -> li
         arguments = list(operation.arguments)
         if value is not None and not opaque.is_state(value):
             arguments[-1] = opaque.to_plain(_state_from(value, before))
-        if operation.name == "compare_and_set" and arguments and _describes(arguments[0], before):
+        if operation.name == "compare_and_set" and arguments and describes(arguments[0], before):
             arguments[0] = opaque.to_plain(before)  # these bytes are compared under the ballot
         converted.append(Operation(operation.name, tuple(arguments)))
     return converted
 
 
-def _describes(value: Any, state: OpaqueState) -> bool:
+def describes(value: Any, state: OpaqueState) -> bool:
     """Whether a printed or bare value equals a state, however its host has ordered and spaced the JSON."""
     try:
         described = _state_from(value, state)
