@@ -328,6 +328,10 @@ actor.false_mismatch
     A compare-and-set expected an actor's current state, but failed because this node's copy was behind.
   > Repeat it. Nothing was written, and the node now has the state.
 
+actor.keys_sorted
+    A direct update sorts the keys of a JSON state, which were in another order.
+  > If handlers depend on the order of a dict, restore it, and change the state by an action. Otherwise nothing.
+
 actor.submission_skipped
     A retry of a stateless actor submitted a job again. The job runs under its first id, so a new id names no job.
   > If the handler uses the id that `submit` returns, choose that id with `job_id=`. Otherwise nothing.

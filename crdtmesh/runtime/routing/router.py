@@ -309,7 +309,7 @@ class Router:
         if turn is not None:
             if update.others or update.key.type_name == OPAQUE_TYPE:
                 try:
-                    update = for_hosts(update, self._hosts.definition_of_state, self._kernel.replica.written)
+                    update = for_hosts(update, self._hosts.definition_of_state, self._kernel)
                 except InvalidOperation as error:
                     self._replies.fail(turn, ErrorCode.INVALID_OPERATION, Outcome.NOT_APPLIED, str(error))
                     return

@@ -11,7 +11,10 @@ from crdtmesh.replication.agreement.registers import LINEARIZABLE_URL, OWN_TAGS,
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.entry import EntryView
 from crdtmesh.replication.update import Update
+from crdtmesh.runtime.address import address_of
 from crdtmesh.runtime.definition import OPAQUE_TYPE, ActorDefinition, StateKind
+from crdtmesh.runtime.hazards import Hazard
+from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.opaque_state import OpaqueState
 
@@ -26,7 +29,7 @@ _JSON_TYPE_URL: Final = "type.googleapis.com/spawn.JSONType"
 def for_hosts(
     update: Update,
     definition_of: Callable[[EntryKey], ActorDefinition | None],
-    entry_of: Callable[[EntryKey], EntryView | None],
+    kernel: Kernel,
 ) -> Update:
     """Returns the update with each value for a single-writer actor in the stored format of a state.
 
@@ -38,10 +41,12 @@ def for_hosts(
     parts, is_converted = update.parts, False
     for index, (key, operations) in enumerate(parts):
         if key.type_name == OPAQUE_TYPE and operations:
-            before = _actor_state(definition_of(key), entry_of(key))
+            before = _actor_state(definition_of(key), kernel.replica.written(key))
             if before is not None:
                 parts[index] = (key, _as_state_writes(operations, before))
                 is_converted = True
+                if _sorts_keys(operations[-1], before):
+                    kernel.warn(Hazard.KEYS_SORTED, address_of(key.system, key.key), operations[-1].name)
     return update.with_parts(parts, update.inside) if is_converted else update
 
 
@@ -70,6 +75,17 @@ def _as_state_writes(operations: Sequence[Operation], before: OpaqueState) -> li
     return converted
 
 
+def _sorts_keys(operation: Operation, before: OpaqueState) -> bool:
+    """Whether a plain value, whose keys arrive sorted, is to replace a JSON state whose keys are in another order."""
+    if operation.name not in _WRITES or not operation.arguments or not isinstance(operation.arguments[-1], Mapping):
+        return False
+    try:
+        stored = _parsed_json(before.data) if _type_name(before.type_url) == _JSON_STATE_TYPE else None
+        return json.dumps(stored) != json.dumps(stored, sort_keys=True)
+    except (ValueError, RecursionError):
+        return False
+
+
 def describes(value: Any, state: OpaqueState) -> bool:
     """Whether a printed or bare value equals a state, however its host has ordered and spaced the JSON."""
     try:
@@ -85,10 +101,14 @@ def describes(value: Any, state: OpaqueState) -> bool:
 
 def _canonical_json(message: bytes) -> str:
     """Returns the text of a `JSONType`, with sorted keys."""
+    return json.dumps(_parsed_json(message), sort_keys=True)
+
+
+def _parsed_json(message: bytes) -> Any:
     length_end = 1  # the last byte of the varint that follows the field's tag
     while length_end < len(message) and message[length_end] >= 0x80:
         length_end += 1
-    return json.dumps(json.loads(message[length_end + 1 :]), sort_keys=True)
+    return json.loads(message[length_end + 1 :])
 
 
 def _state_from(value: Any, before: OpaqueState) -> OpaqueState:

@@ -81,3 +81,13 @@ def test_lagging_node_warns_of_a_false_mismatch_and_a_repeat_succeeds(expected, 
         mesh.advance(200)
     assert warnings == hazards(lagging)
     assert {"count": result} == plain_json(current(lagging.replica.read(TILL_KEY))[0])["value"]
+
+
+@pytest.mark.parametrize(("names", "warnings"), [(["zoe", "ann"], [Hazard.KEYS_SORTED]), (["ann", "zoe"], [])])
+def test_node_warns_if_a_plain_value_replaces_a_state_with_unsorted_keys(names, warnings):
+    state = {"queue": dict.fromkeys(names, 1)}
+    node, _ = edit("set", stored_json(state))
+    node.update(TILL_KEY, "set", stored_json(state))
+    assert [] == hazards(node)
+    node.update(TILL_KEY, "set", state)
+    assert warnings == hazards(node)
