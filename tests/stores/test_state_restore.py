@@ -179,10 +179,11 @@ async def test_only_missing_names_an_entry_that_an_interrupted_run_may_have_writ
     assert "" == reasons["account\x1fann"]
 
 
-async def test_only_missing_warns_only_if_it_can_overwrite_a_concurrent_write(shop, nodes, tmp_path):
+@pytest.mark.parametrize("output", [(), ("--format", "json")])
+async def test_only_missing_warns_only_if_it_can_overwrite_a_concurrent_write(output, shop, nodes, tmp_path):
     client, _ = shop
     backup = (str(tmp_path / "night.backup"), "--storage-key-file", str(tmp_path / "storage.key"))
-    command = ("state", "restore", *backup, "--prefix", "shop/", "--only-missing")
+    command = ("state", "restore", *backup, "--prefix", "shop/", "--only-missing", *output)
     for key in ("seat", "paid", "cart"):
         await client.state.delete("shop", key)
     assert "" == (await crdtmesh(*command, endpoint=nodes.started[0].grpc)).err

@@ -95,7 +95,7 @@ async def command(  # noqa: PLR0913 - one for each option
         results += await asyncio.gather(*map(restorer.restore, entries))
         if output != "json":
             _show(results[start:], is_dry_run=dry_run)
-    if only_missing and output != "json" and any(result.may_overwrite for result in results):
+    if only_missing and any(result.may_overwrite for result in results):
         click.echo(_CONCURRENT_WRITES, err=True)
     _summarize(results, output=output, is_dry_run=dry_run)
 
