@@ -57,6 +57,7 @@ class _Replay:
         self.loss = ""
         self.has_history = False
         self.has_base = False
+        self._last_page: actors_pb2.HistoryResponse | None = None
 
     async def run(self, ctx: Context[Any], up_to: int) -> None:
         """Applies the events up to a sequence number, or all events if it is 0."""
@@ -70,7 +71,26 @@ class _Replay:
                 for event in page.events:
                     self._apply(event)
                     if event.place == up_to:
+                        self._last_page = page if page.events[-1].place == page.last else None
                         return
+
+    def matches(self, current: Any) -> bool:
+        """Whether the result so far equals a state."""
+        return self._kind.encode(self.state) == self._kind.encode(current) or is_same_value(self.state, current)
+
+    def check_rest(self, after: int, current: Any) -> None:
+        """Applies the remaining events, if `run` has read them all, and warns unless they give the current state."""
+        if self._last_page is None:
+            return  # reading a long history could make every fold time out
+        for event in self._last_page.events:
+            if event.place > after:
+                self._apply(event)
+        if not self.loss and not self.matches(current):
+            warn_once(
+                f"expired events of a {self._kind.name} were folded from this release's initial state, and its events "
+                "do not give its current state; if the defaults or initial= have changed, restore them, and do not "
+                "rebuild such actors"
+            )
 
     def _load(self, stored: tuple[str, bytes], current: Any) -> None:
         """Starts from a stored state. No event records a generated default, so the current state supplies it."""
@@ -114,8 +134,7 @@ def folding_methods(
         assert ctx.journal is not None
         replay = _Replay(self, kind, initial, appliers)
         await replay.run(ctx, 0)
-        is_same = kind.encode(replay.state) == kind.encode(ctx.state) or is_same_value(replay.state, ctx.state)
-        if is_same or not replay.has_history:
+        if replay.matches(ctx.state) or not replay.has_history:
             return replay.count
         if replay.loss and FORCE_METADATA not in ctx.metadata:
             raise RebuildRefused(f"{replay.loss}, so a rebuild may lose data; --force rebuilds from the events anyway")
@@ -137,6 +156,9 @@ def folding_methods(
             await replay.run(ctx, place)
             type_url, data = kind.to_store(replay.state, kind.encode(replay.state), replay.unknown)
             ctx.journal.beginning = place, f"{INEXACT_BASE if replay.loss else ''}{type_url}", data
+            if not replay.has_base:
+                with suppress(Exception):  # an event that has not expired must not fail the fold
+                    replay.check_rest(place, ctx.state)
 
     def upcast(self: object, ctx: Context[Any], page: Any) -> Any:
         """Returns the present form of the events whose class has evolved. An event that cannot be read is left out."""

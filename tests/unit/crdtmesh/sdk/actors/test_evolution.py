@@ -217,3 +217,23 @@ def test_fields_of_another_release_make_a_fold_warn_and_stay_out_of_the_handler_
     assert bool(unknown and is_fold) == ("lengthen history=" in caplog.text)
     assert bool(unknown and not is_fold) == effects.HasField("handler_state")
     assert b"of ann" not in effects.handler_state
+
+
+@pytest.mark.parametrize(
+    ("later", "unread", "warns"),
+    [
+        (("Deposit", {"cents": 1}), 0, True),
+        (("Deposit", {"cents": 72}), 0, False),
+        (("Deposit", {"cents": 1}), 1, False),
+        (("", "crdtmesh.update"), 0, False),
+        (("PaidIn", {}), 0, False),
+    ],
+)
+async def test_first_fold_warns_if_the_whole_history_does_not_give_the_state(later, unread, warns, caplog):
+    warn_once.cache_clear()
+    stored = page(("Deposit", {"cents": 5}), later)
+    stored.last += unread
+    context = await run(FOLD_ACTION, stored, **{FOLD_METADATA: "1"})
+    assert (1, *payloads.encode({"cents": 5})) == context.journal.beginning
+    assert Booking(77) == context.state
+    assert warns == ("initial state" in caplog.text)
