@@ -317,7 +317,8 @@ actor.topic_moved
   > Check the actor's state. Let the old method handle that topic's messages until its backlog is empty.
 
 actor.effects_may_repeat
-    A stateless actor's task uses a `call_id`, and pipes or forwards. A retry can apply its durable effects twice.
+    A stateless actor's task uses a `call_id`, and pipes, forwards or is repeated after a crash. A retry can apply its
+    durable effects twice.
   > Give the actor a state, so that a retry repeats only the pipe or forward.
 
 actor.list_truncated

@@ -140,11 +140,22 @@ class OutboxCalls:
 
         There is no state to write them with, so `store` must write them.
         """
-        # A failed route runs the turn again. Its cancellations then differ, so `store` may not recognize the retry.
-        has_retried_route = bool(turn.work.owner) and workflow.route is not None
-        if has_retried_route and any(CALL_ID_METADATA in effect.metadata for effect in workflow.effects):
+        anchor = _anchor(turn, workflow)
+        # A failed route or a crash runs the turn again. Its cancellations then differ, so `store` may miss the retry.
+        names_call = bool(turn.work.owner) and any(CALL_ID_METADATA in effect.metadata for effect in workflow.effects)
+        if names_call and (workflow.route is not None or self._has_stored_before(turn, anchor)):
             self._kernel.warn(Hazard.EFFECTS_MAY_REPEAT, turn.actor, turn.action)
-        return self.take(turn, workflow, _anchor(turn, workflow))
+        return self.take(turn, workflow, anchor)
+
+    def _has_stored_before(self, turn: Turn, anchor: EntryKey) -> bool:
+        """Whether an earlier attempt of a task has stored outbox calls.
+
+        False for a nested call, because one attempt may call the same actor several times.
+        """
+        work = turn.work
+        if turn.nested is not None or not (work.doubt_ms or work.inherited_ms):
+            return False
+        return operation_ids.has_hold_of(self._kernel.replica.read(operation_ids.ids_key(anchor)), work.owner)
 
     def store(self, turn: Turn) -> None:
         """Atomically writes the outbox calls of a stateless actor's turn, which has no state to write them with.
