@@ -333,6 +333,10 @@ actor.keys_sorted
     A direct update sorts the keys of a JSON state, which were in another order.
   > If handlers depend on the order of a dict, restore it, and change the state by an action. Otherwise nothing.
 
+actor.turn_held
+    A one-way turn has blocked its actor for a call's default timeout. Its durable work waits for this node to join.
+  > Let the transfer finish, or start the source that `crdtmesh status` names.
+
 actor.submission_skipped
     A retry of a stateless actor submitted a job again. The job runs under its first id, so a new id names no job.
   > If the handler uses the id that `submit` returns, choose that id with `job_id=`. Otherwise nothing.

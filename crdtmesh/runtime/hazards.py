@@ -24,6 +24,7 @@ class Hazard(enum.Enum):
     RESULT_NOT_STORED = "actor.result_not_stored"
     SUBMISSION_SKIPPED = "actor.submission_skipped"
     TOPIC_MOVED = "actor.topic_moved"
+    TURN_HELD = "actor.turn_held"
 
 
 class HazardMet(NamedTuple):

@@ -24,6 +24,7 @@ from crdtmesh.replication.quorum.lease import FRESH_NS, WANTED_NS, LeaseState
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import DEFAULT_ACTION, Channel
 from crdtmesh.runtime.errors import ErrorCode, Outcome
+from crdtmesh.runtime.hazards import Hazard
 from crdtmesh.runtime.messages import (
     STATE_CHANGED,
     STATE_UNCHANGED,
@@ -369,6 +370,10 @@ class Publishing:
         number = first[0]
         turn = self._kernel.live.get(number)
         if turn is not None and turn.is_wanted:
+            options = self._kernel.options
+            left_ms = (turn.deadline_ns - self._kernel.now_ns) // 1_000_000
+            if turn.is_one_way and options.timeout_one_way_ms - left_ms >= options.timeout_default_ms:
+                self._kernel.warn(Hazard.TURN_HELD, turn.actor, turn.action)
             return
         _, *later = self._held.pop(activation)
         failure = CallFailure(number, ErrorCode.INVALID_OPERATION, Outcome.NOT_APPLIED, self._kernel.missing_state)

@@ -5,8 +5,9 @@ import pytest
 from crdtmesh.common.call_metadata import CALL_ID_METADATA
 from crdtmesh.common.work_tags import WorkTag
 from crdtmesh.runtime.hazards import Hazard, HazardMet
-from crdtmesh.runtime.messages import CallExtra, TurnEffects
-from crdtmesh.runtime.workflow import Invocation, Workflow
+from crdtmesh.runtime.messages import ONE_WAY_TIMEOUT_MS, CallExtra, TurnEffects
+from crdtmesh.runtime.routing.state_wait import StateWait
+from crdtmesh.runtime.workflow import Broadcast, Invocation, Workflow
 from tests.unit.crdtmesh.runtime.durable.test_durable_messages import SHOP, keeping
 from tests.unit.crdtmesh.runtime.mesh import ECHO, TYPE_URL
 
@@ -38,4 +39,20 @@ def test_node_warns_if_an_inherited_task_with_a_call_id_has_stored_its_effects_b
     for owner in (b"task-one", second):
         node.call(ECHO, "echo", extra=CallExtra({}, None, work=WorkTag(owner, inherited_ms=node.wall_ms)))
         request(host, Workflow([effect], None, None))
+    assert warnings == hazards(node)
+
+
+@pytest.mark.parametrize(("timeout_ms", "warnings"), [(ONE_WAY_TIMEOUT_MS, [Hazard.TURN_HELD]), (5_000, [])])
+def test_incomplete_node_warns_if_a_held_turn_outlasts_the_default_timeout(timeout_ms, warnings):
+    node = keeping()
+    node.enlist("b", "c")
+    node.runtime.await_state(StateWait.NONE, "the source is gone")
+    host = node.connect(*SHOP)
+    node.advance(1_000)
+    node.call(ECHO, "echo", timeout_ms=timeout_ms)
+    request(host, Workflow((), Broadcast("orders", "", TYPE_URL, b"", is_kept=True), None))
+    node.advance(1_000)
+    assert [] == hazards(node)
+    for _ in range(14):
+        node.advance(5_000)
     assert warnings == hazards(node)
