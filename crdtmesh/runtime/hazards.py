@@ -14,6 +14,7 @@ _REPORTS_PER_INTERVAL_MAX: Final = 256
 class Hazard(enum.Enum):
     """A known fault. The value is its log event, which `observability.meanings` explains."""
 
+    BALLOTS_CONTENDED = "actor.ballots_contended"
     EFFECTS_DROPPED = "actor.effects_dropped"
     EFFECTS_MAY_REPEAT = "actor.effects_may_repeat"
     FALSE_MISMATCH = "actor.false_mismatch"
