@@ -333,6 +333,10 @@ actor.keys_sorted
     A direct update sorts the keys of a JSON state, which were in another order.
   > If handlers depend on the order of a dict, restore it, and change the state by an action. Otherwise nothing.
 
+actor.level_unknown
+    A direct update of a CRDT actor's state used the level `local`, because no host has declared the actor at this node.
+  > If the actor declares `write=`, pass that level with the update. Otherwise nothing.
+
 actor.turn_held
     A one-way turn has blocked its actor for a call's default timeout. Its durable work waits for this node to join.
   > Let the transfer finish, or start the source that `crdtmesh status` names.

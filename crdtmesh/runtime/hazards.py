@@ -19,6 +19,7 @@ class Hazard(enum.Enum):
     EFFECTS_MAY_REPEAT = "actor.effects_may_repeat"
     FALSE_MISMATCH = "actor.false_mismatch"
     KEYS_SORTED = "actor.keys_sorted"
+    LEVEL_UNKNOWN = "actor.level_unknown"
     LIST_TRUNCATED = "actor.list_truncated"
     OFFLINE_EFFECT = "actor.offline_effect"
     REPLY_REPEATED = "actor.reply_repeated"

@@ -495,6 +495,8 @@ class Runtime:
 
     def declared_level(self, parts: Sequence[Part]) -> Level | None:
         """Returns the default level of a direct update; see `Router.declared_level`."""
+        if self._remote_offers.has_crdt_actors:
+            self._router.warn_of_unknown_levels(parts)
         return self._router.declared_level(parts) if self._hosts.has_write_levels else None
 
     def update(self, caller: CallerId, number: int, update: Update) -> None:

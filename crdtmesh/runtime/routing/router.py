@@ -42,6 +42,7 @@ from crdtmesh.runtime.definition import (
     StateKind,
 )
 from crdtmesh.runtime.errors import ErrorCode, Outcome
+from crdtmesh.runtime.hazards import Hazard
 from crdtmesh.runtime.messages import COMMANDS, CONFIRM, DURABLE_TIMEOUT_BIT, ONE_WAY_TIMEOUT_MS, CallExtra
 from crdtmesh.runtime.origins import Origin, without_route_id
 from crdtmesh.runtime.registry.instances import EXISTING_ONLY, Instances
@@ -280,6 +281,13 @@ class Router:
             elif self._turns.state_access.ballot_keys(Update(key, operations)):
                 levels.append(MAJORITY)
         return strongest(levels)
+
+    def warn_of_unknown_levels(self, parts: Sequence[Part]) -> None:
+        """Warns if an update changes a CRDT actor that only other nodes know. Their offers lack its write level."""
+        for key, _ in parts:
+            offer = self._instances.remote_offers.offer(address_of(key.system, key.key))
+            if offer is not None and offer.state is StateKind.MERGED and self._hosts.definition(offer.address) is None:
+                self._kernel.warn(Hazard.LEVEL_UNKNOWN, offer.address, "")
 
     def take_without_turn(self, caller: Caller, number: int, update: Update, *, now_ns: int) -> bool:
         """Handles a client's update that needs no turn (`turnless_updates`). Returns False for any other update.

@@ -9,7 +9,7 @@ from crdtmesh.runtime.messages import ONE_WAY_TIMEOUT_MS, CallExtra, TurnEffects
 from crdtmesh.runtime.routing.state_wait import StateWait
 from crdtmesh.runtime.workflow import Broadcast, Invocation, Workflow
 from tests.unit.crdtmesh.runtime.durable.test_durable_messages import SHOP, keeping
-from tests.unit.crdtmesh.runtime.mesh import ECHO, TYPE_URL
+from tests.unit.crdtmesh.runtime.mesh import ECHO, STOCK, STOCK_KEY, TYPE_URL, Node, definition, link
 from tests.unit.crdtmesh.runtime.state.test_linearizable_registers import Seats
 
 
@@ -78,3 +78,20 @@ def test_node_warns_only_if_a_preempted_update_times_out(writers, timeout_ms, wa
                 node.replica.receive(payload, sender, now_ns=node.now_ns, wall_ms=node.wall_ms)
         mesh.deliver()
     assert warnings == {hazard for node in mesh.nodes.values() for hazard in hazards(node)}
+
+
+@pytest.mark.parametrize(("has_host", "warnings"), [(False, [Hazard.LEVEL_UNKNOWN]), (True, [])])
+def test_direct_update_warns_if_only_a_peer_knows_the_actors_level(has_host, warnings):
+    node, peer = Node("a"), Node("b")
+    peer.connect(definition(STOCK, "PNCounter"))
+    if has_host:
+        node.connect(definition(STOCK, "PNCounter"))
+    link(node, peer)
+
+    node.runtime.declared_level([(STOCK_KEY._replace(key="plain"), ())])
+    node.advance(1)
+    assert [] == hazards(node)
+
+    node.runtime.declared_level([(STOCK_KEY, ())])
+    node.advance(1)
+    assert warnings == hazards(node)
