@@ -10,7 +10,7 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.sdk.client.cluster import actors_of
 from crdtmesh.sdk.entries.json_values import PackedMessage, packed_json
 from crdtmesh.sdk.entries.message_fields import MessageFields
-from crdtmesh.sdk.entries.read_values import JsonState
+from crdtmesh.sdk.entries.read_values import JsonState, decoded_state
 from crdtmesh.sdk.state import StateClient
 from crdtmesh.sdk.transport.refs import ActorRef
 from crdtmesh.sdk.transport.unary import Unary
@@ -42,8 +42,8 @@ async def value_for_node(unary: Unary, fields: MessageFields, entry: ActorRef, v
     if not isinstance(value, dict):
         return value
     found = await StateClient(unary).get(entry.system, entry.name, _REGISTER, parent=entry.parent)
-    if found is not None and isinstance(found.value, JsonState):
-        return _serialized_json(value, found.value)
+    if found is not None and isinstance(state := decoded_state(found.value), JsonState):
+        return _serialized_json(value, state)
     stored: PackedMessage | None = None if found is None else packed_json(found.value)
     if stored is None and not (found is None and await _is_first_state(unary, entry, value)):
         return value
