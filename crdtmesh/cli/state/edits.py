@@ -49,11 +49,13 @@ async def register_value(client: Client, entry: ActorRef, value: Any) -> Any:
 
 async def expected_value(client: Client, entry: ActorRef, value: Any) -> Any:
     """Converts a printed protobuf state to bytes for a comparison. The node compares a JSON state by its fields."""
+    from crdtmesh.sdk.client.state_edits import with_stored_bytes
     from crdtmesh.wire.payloads import is_json
 
     if not isinstance(value, dict) or "@type" not in value or is_json(str(value["@type"])):
         return value
     try:
-        return await register_value(client, entry, value)
+        expected = await register_value(client, entry, value)
     except ConfigError:
         return value  # the node reports a mismatch
+    return expected if "base64" in value else await with_stored_bytes(client.unary, entry, expected)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 import json
 from typing import Any, Final
 
@@ -53,17 +54,31 @@ async def value_for_node(unary: Unary, fields: MessageFields, entry: ActorRef, v
     return await fields.as_bytes(value, stored)
 
 
+async def with_stored_bytes(unary: Unary, entry: ActorRef, expected: dict[str, Any]) -> dict[str, Any]:
+    """Gives an expected message the stored bytes if its fields are equal. A protobuf map has no fixed order."""
+    match await _stored_state(unary, entry), expected:
+        case [str(type_url), bytes(stored), _], {"base64": str(text)}:
+            if decoded_state((type_url, stored, {})) == decoded_state((type_url, base64.b64decode(text), {})):
+                return expected | {"base64": base64.b64encode(stored).decode()}
+    return expected
+
+
 async def _stored_tags(unary: Unary, entry: ActorRef) -> dict[str, Any]:
     """Returns the field `@tags` of an actor's state, or an empty dict if it has no tags."""
-    key = state_pb2.StateKey(system=entry.system, key=entry_key(entry.name, entry.parent), type=_REGISTER)
-    response = await unary("State.Get", state_pb2.GetStateRequest(key=key), None)
-    if not response.found:
-        return {}
-    _, state = values.plain_from_value(response.value)
-    match state:
+    match await _stored_state(unary, entry):
         case [str(), bytes(), tags] if tags:
             return {"@tags": tags}
     return {}
+
+
+async def _stored_state(unary: Unary, entry: ActorRef) -> Any:
+    """Returns the value of a register without decoding a state in it, or None if it is missing."""
+    key = state_pb2.StateKey(system=entry.system, key=entry_key(entry.name, entry.parent), type=_REGISTER)
+    response = await unary("State.Get", state_pb2.GetStateRequest(key=key), None)
+    if not response.found:
+        return None
+    _, state = values.plain_from_value(response.value)
+    return state
 
 
 def _serialized_json(value: dict[str, Any], stored: JsonState) -> Any:
