@@ -118,7 +118,7 @@ func (t *Turn) nextID(next *call, argument any, name string) callID {
 		}
 		earlierID = id
 		id = family[:familyChars] + digest(same, t.countCall(same))[familyChars:]
-		if name == "" && t.metadata["crdtmesh.attempt"] != "" { // it is "1" after RetryAfter
+		if name == "" && t.Attempt() > 1 {
 			retryPosition = position
 		}
 	}

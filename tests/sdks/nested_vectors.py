@@ -63,7 +63,6 @@ def text() -> str:
         _vector(_RETRY),
         _vector(_RETRY, repeat_calls=True),
         _vector({}, _RETRIED_CALLS),
-        _vector({"crdtmesh.scope": "", "crdtmesh.attempt": "1"}),  # after RetryAfter
     ]
     return "[\n" + ",\n".join(map(json.dumps, vectors)) + "\n]\n"
 

@@ -22,7 +22,7 @@ from typing import Any
 
 from google.protobuf.message import Message
 
-from crdtmesh.common.call_metadata import ATTEMPT_METADATA, RAISED_METADATA, SCOPE_METADATA
+from crdtmesh.common.call_metadata import RAISED_METADATA, SCOPE_METADATA
 from crdtmesh.common.entry_keys import INSTANCE_SEPARATOR
 from crdtmesh.common.nested_calls import FAMILY_CHARS, NESTED_METADATA, NestedCall, parse_nested
 from crdtmesh.sdk.actors.context import Context
@@ -49,7 +49,7 @@ class CallIds:
         # A resumed job runs the stateless actors that it calls again, and with them their own nested calls.
         origin = parse_nested(context.metadata.get(NESTED_METADATA, ""), context.operation_id)
         self._is_of_job = bool(self._scope) or (origin is not None and origin.is_of_job)
-        self._is_retry = ATTEMPT_METADATA in context.metadata  # its value is 1 after RetryAfter
+        self._is_retry = context.attempt > 1
         self._counts: Counter[str] = Counter()
         # The ids that are in doubt, for each named request. There are several only if equal calls have overlapped.
         # The ids whose retry is in flight are last.

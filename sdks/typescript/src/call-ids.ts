@@ -35,7 +35,7 @@ export class CallIds {
   /** @param aliases The stored names of renamed actors and actions; see `TurnBatch.aliases`. */
   constructor(
     self: ActorName,
-    { operationId, metadata }: { operationId: string; metadata: Strings },
+    { operationId, attempt, metadata }: { operationId: string; attempt: number; metadata: Strings },
     repeatsCalls: boolean,
     private readonly aliases: Strings,
   ) {
@@ -47,7 +47,7 @@ export class CallIds {
     this.#scope = metadata['crdtmesh.scope']
     const [ownId, , , , isOfJob] = metadata['crdtmesh.nested']?.split(',') ?? []
     this.#isOfJob = Boolean(this.#scope) || (ownId === operationId && isOfJob === '1')
-    this.#isRetry = metadata['crdtmesh.attempt'] !== undefined // it is '1' after RetryAfter
+    this.#isRetry = attempt > 1
   }
 
   /** Makes one call. After the outcome `unknown`, equal named calls get the same id until one of them succeeds. */
