@@ -79,11 +79,24 @@ def _sorts_keys(operation: Operation, before: OpaqueState) -> bool:
     """Whether a plain value, whose keys arrive sorted, is to replace a JSON state whose keys are in another order."""
     if operation.name not in _WRITES or not operation.arguments or not isinstance(operation.arguments[-1], Mapping):
         return False
-    try:
-        stored = _parsed_json(before.data) if _type_name(before.type_url) == _JSON_STATE_TYPE else None
-        return json.dumps(stored) != json.dumps(stored, sort_keys=True)
-    except (ValueError, RecursionError):
+    if _type_name(before.type_url) != _JSON_STATE_TYPE:
         return False
+    try:
+        json.loads(_json_text(before.data), object_hook=_require_sorted)
+    except _UnsortedKeys:
+        return True
+    except (ValueError, RecursionError):
+        pass
+    return False
+
+
+class _UnsortedKeys(Exception):
+    """Ends the parsing of a state, which may be large, at its first object with unsorted keys."""
+
+
+def _require_sorted(fields: dict[str, Any]) -> None:
+    if list(fields) != sorted(fields):
+        raise _UnsortedKeys
 
 
 def describes(value: Any, state: OpaqueState) -> bool:
@@ -101,14 +114,14 @@ def describes(value: Any, state: OpaqueState) -> bool:
 
 def _canonical_json(message: bytes) -> str:
     """Returns the text of a `JSONType`, with sorted keys."""
-    return json.dumps(_parsed_json(message), sort_keys=True)
+    return json.dumps(json.loads(_json_text(message)), sort_keys=True)
 
 
-def _parsed_json(message: bytes) -> Any:
+def _json_text(message: bytes) -> bytes:
     length_end = 1  # the last byte of the varint that follows the field's tag
     while length_end < len(message) and message[length_end] >= 0x80:
         length_end += 1
-    return json.loads(message[length_end + 1 :])
+    return message[length_end + 1 :]
 
 
 def _state_from(value: Any, before: OpaqueState) -> OpaqueState:
