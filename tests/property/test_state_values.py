@@ -14,12 +14,15 @@ import pydantic
 import pytest
 from typing_extensions import TypedDict
 
+from crdtmesh.sdk import LWWMap, LWWRegister, MVRegister
 from crdtmesh.sdk.actors.checks import Mismatch, Purpose, check_for
+from crdtmesh.sdk.actors.conversions import json_value
 from crdtmesh.sdk.actors.opaque import OpaqueType, StateUnreadable
 from crdtmesh.wire import payloads
 from tests.unit.crdtmesh.sdk.state_turns import after_turns
 
-pytestmark = pytest.mark.parametrize("style", ["dataclass", "TypedDict", "pydantic", "mixed"])
+each_style = pytest.mark.parametrize("style", ["dataclass", "TypedDict", "pydantic", "mixed"])
+each_object_style = pytest.mark.parametrize("style", ["dataclass", "pydantic"])
 
 SEEDS = range(25)
 SCALARS = {
@@ -31,6 +34,7 @@ SCALARS = {
     dt.datetime: [dt.datetime(2025, 3, 1, 9, 30, 0, 5, tzinfo=dt.UTC)],
     uuid.UUID: [uuid.UUID(int=7)],
 }
+CRDT_SCALARS = SCALARS | {int: [0, -1, 2**62]}
 
 
 class Shape(NamedTuple):
@@ -44,7 +48,8 @@ class Shape(NamedTuple):
 class Generator:
     """Makes classes. Each record has a unique `serial`, which the newer release repeats in its field `added`."""
 
-    def __init__(self, style, seed):
+    def __init__(self, style, seed, scalars=SCALARS):
+        self._scalars = scalars
         self.random = random.Random(seed)
         self._styles = ["dataclass", "TypedDict", "pydantic"] if style == "mixed" else [style]
         self._serials = itertools.count(1)
@@ -64,8 +69,8 @@ class Generator:
 
     def _field(self, depth):
         if not depth or self.random.random() < 0.3:
-            kind = self.random.choice(list(SCALARS))
-            return Shape(kind, kind, lambda: self.random.choice(SCALARS[kind]))
+            kind = self.random.choice(list(self._scalars))
+            return Shape(kind, kind, lambda: self.random.choice(self._scalars[kind]))
         old, new, make = self.record(depth - 1)
         other = self.record(0) if self.random.random() < 0.3 else Shape(None, None, lambda: None)
         return self.random.choice(
@@ -95,6 +100,21 @@ class Generator:
             else:
                 part[f"key_{next(self._serials)}"] = part.pop(next(iter(part)))
 
+    def edit_map(self, state):
+        """Edits, copies, swaps or renames random records of an `LWWMap`."""
+        one, other = self.random.sample(sorted(state), 2)
+        match self.random.choice(["edit", "copy", "swap", "rename", "put back"]):
+            case "edit":
+                self.edit(state[one])
+            case "copy":
+                state[one] = copy.copy(state[one])
+            case "swap":
+                state[one], state[other] = state[other], state[one]
+            case "rename":
+                state[f"key_{next(self._serials)}"] = state.pop(one)
+            case "put back":
+                state[one] = state.pop(one)
+
 
 def containers(value):
     """Yields the lists, the maps and the attribute dicts of the records in a value."""
@@ -110,6 +130,7 @@ def misplaced(stored):
     return [record for record in records if record["serial"] != record.get("added")]
 
 
+@each_style
 def test_value_is_stored_and_delivered_unchanged_or_refused(style):
     for seed in SEEDS:
         shape = Generator(style, seed).record()
@@ -121,6 +142,7 @@ def test_value_is_stored_and_delivered_unchanged_or_refused(style):
             check_for(shape.old, Purpose.QUEUED)(payloads.decode(*stored))
 
 
+@each_style
 def test_older_class_keeps_each_unknown_field_with_its_record(style):
     accepted_copies = 0
     for seed in SEEDS:
@@ -140,3 +162,63 @@ def test_older_class_keeps_each_unknown_field_with_its_record(style):
         assert [] == misplaced(stored), seed
         assert edited == OpaqueType(shape.old).decode(*stored), seed
     assert accepted_copies > len(SEEDS) / 2
+
+
+def written(state):
+    """Returns the last value that a turn has put under each key that remains."""
+    values = dict(each.arguments for each in state.pending if each.name == "put")
+    return {key: value for key, value in values.items() if key in state}
+
+
+@each_object_style
+def test_older_class_keeps_each_unknown_field_with_its_record_in_a_map(style):
+    refusals = 0
+    for seed in SEEDS:
+        generator = Generator(style, seed, CRDT_SCALARS)
+        shape = generator.record(1)
+        state = LWWMap[shape.old]({key: shape.make() for key in "abc"})
+        for _ in range(4):
+            try:
+                for _ in range(5):
+                    generator.edit_map(state)
+                assert [] == misplaced(payloads.encode(written(state))), seed
+            except StateUnreadable:  # the nested records of a swapped copy may be impossible to match
+                refusals += 1
+                state.roll_back()
+            state.commit()
+    assert refusals < len(SEEDS) / 2
+
+
+@each_object_style
+def test_keys_that_get_one_new_object_keep_their_own_unknown_fields(style):
+    for seed in SEEDS:
+        generator = Generator(style, seed, CRDT_SCALARS)
+        shape = generator.record(0)
+        state = LWWMap[shape.old]({key: shape.make() for key in "abc"})
+        shared = copy.copy(state["a"])
+        for _ in range(3):
+            generator.edit_map(state)
+        serials = {}
+        for key in sorted(state):
+            serials[key] = state.value[key].serial  # also reads the keys that have the new object
+            state[key] = shared
+        for key in generator.random.sample(sorted(state), generator.random.randrange(3)):
+            state[key] = copy.copy(state[key])
+        assert serials == {key: value["added"] for key, value in written(state).items()}, seed
+
+
+@each_object_style
+@pytest.mark.parametrize("register", [LWWRegister, MVRegister])
+def test_older_class_keeps_each_unknown_field_with_its_record_in_a_register(style, register):
+    for seed in SEEDS:
+        generator = Generator(style, seed, CRDT_SCALARS)
+        shape = generator.record(1)
+        state, stored = register[shape.old](), json_value(shape.make())
+        state.load_value((stored,) if register is MVRegister else stored)
+        for _ in range(3):
+            record = state.value[0] if register is MVRegister else state.value
+            generator.edit(record)
+            state.set(generator.random.choice([record, copy.copy(record)]))
+            assert [] == misplaced(payloads.encode(state.pending[-1].arguments)), seed
+            if generator.random.random() < 0.5:
+                state.commit()

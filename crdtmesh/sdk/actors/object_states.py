@@ -96,6 +96,7 @@ class _TrackedObjects(_Objects):
         super().__init__(*initial, **named)
         self._tracked: dict[str, LoadedState] = {}
         self._first_reads: dict[int, _FirstRead] = {}  # by identity; includes objects that this turn has written
+        self._arrivals: dict[str, _FirstRead | None] = {}  # by key: its object's first read before it was put there
 
     @property
     def pending(self) -> list[Operation]:
@@ -103,7 +104,7 @@ class _TrackedObjects(_Objects):
             if not self._holds(key):
                 continue
             # In a swap, an object leaves its first key only after it was put under the second.
-            source = self._before_move(loaded.value)
+            source = self._before_move(key)
             lacks_fields = source is not None and source.unknown is not loaded.unknown
             if lacks_fields or loaded.is_generated or self.of.encode(loaded.value) != loaded.known:
                 self._write(key, loaded.value)
@@ -113,6 +114,7 @@ class _TrackedObjects(_Objects):
         super()._end_turn()
         self._tracked.clear()
         self._first_reads.clear()
+        self._arrivals.clear()
 
     def _read(self, key: str, stored: Any) -> Any:
         if key not in self._tracked:
@@ -121,23 +123,32 @@ class _TrackedObjects(_Objects):
         self._first_reads.setdefault(id(loaded.value), _FirstRead(key, loaded))
         return loaded.value
 
-    def _before_move(self, value: Any) -> LoadedState | None:
-        """Returns the first read of an object that has since left that key, and otherwise None.
+    def _before_move(self, key: str) -> LoadedState | None:
+        """Returns the earlier read of a key's object if it has moved here from another key, and otherwise None.
 
         A new object that is put under several keys has not moved, so each key keeps its own unknown fields.
         """
-        first = self._first_reads.get(id(value))
+        first = self._arrivals.get(key)
         if first is None:
             return None
-        current = self._current(first.key)
-        return first.loaded if current is None or current.value is not value else None
+        successor = self._current(first.key)
+        if successor is None:
+            return first.loaded
+        if successor.value is first.loaded.value:
+            return None
+        has_inherited = successor.unknown is first.loaded.unknown and self._arrivals.get(first.key) is None
+        return None if has_inherited else first.loaded
 
     def _current(self, key: str) -> LoadedState | None:
         return self._tracked.get(key) if self._holds(key) else None
 
     def _write(self, key: str, value: Any) -> None:
         """Stores an object. If the turn has read it or the key, the fields of other releases are preserved."""
-        before = self._origin(value, self._before_move(value) or self._current(key))
+        current = self._current(key)
+        replaced = None if current is None else self._before_move(key) or current
+        if current is None or current.value is not value:
+            self._arrivals[key] = self._first_reads.get(id(value))
+        before = self._origin(value, self._before_move(key) or replaced)
         unknown = UnknownFields() if before is None else before.unknown
         self._store(key, self._as_map(value, unknown))
         if isinstance(value, dict):

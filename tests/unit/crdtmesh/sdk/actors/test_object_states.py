@@ -151,6 +151,16 @@ def swap_copies(state):
     state.update(a=state["b"], b=state["a"])
 
 
+def swap_copies_and_copy(state):
+    swap_copies(state)
+    state["a"] = state["a"].model_copy()
+
+
+def reset_all_and_pop(state):
+    state.update(dict.fromkeys(state.value, Offer()))
+    state.pop("a")
+
+
 def reset_all(state):
     empty = Offer()
     for key in "ab":
@@ -170,8 +180,19 @@ def reset_all(state):
         ),
         (swap_copies, {"a": WHITE, "b": GREEN}),
         (reset_all, {"a": {**GREEN, "tags": ()}, "b": {**WHITE, "tags": ()}}),
+        (swap_copies_and_copy, {"a": WHITE, "b": GREEN}),
+        (reset_all_and_pop, {"b": {**WHITE, "tags": ()}}),
     ],
-    ids=["renamed", "put back", "swapped", "copied and renamed", "copied and swapped", "reset to one object"],
+    ids=[
+        "renamed",
+        "put back",
+        "swapped",
+        "copied and renamed",
+        "copied and swapped",
+        "reset to one object",
+        "swapped and copied",
+        "reset and popped",
+    ],
 )
 async def test_unknown_fields_move_with_their_object(handler, expected):
     async with running(LWWMap[Offer], handler) as kit:
