@@ -14,7 +14,10 @@ import (
 
 // storeWork sends, submits and publishes at a level, and returns the errors. An old node confirms no level.
 func storeWork(t *testing.T, level string, isOld bool) map[string]error {
-	confirm := func(asked string, isDurable bool) string {
+	confirm := func(ctx context.Context, asked string, isDurable bool) string {
+		if deadline, _ := ctx.Deadline(); time.Until(deadline) <= defaultTimeout {
+			t.Errorf("expected the caller's deadline, got %v", time.Until(deadline))
+		}
 		if asked != level || !isDurable {
 			t.Errorf("expected durable work at %q, got level %q and durable %v", level, asked, isDurable)
 		}
@@ -25,19 +28,21 @@ func storeWork(t *testing.T, level string, isOld bool) map[string]error {
 	}
 	node := newFakeNode(t)
 	const invoke, publish = "/crdtmesh.v1.Actors/Invoke", "/crdtmesh.v1.Actors/Publish"
-	node.routes.Handle(invoke, connect.NewUnaryHandlerSimple(invoke, func(_ context.Context, request *wire.InvocationRequest) (*wire.InvocationResponse, error) {
-		confirmed := confirm(request.GetMetadata()["crdtmesh.store"], request.GetScheduledTo() > 0)
+	node.routes.Handle(invoke, connect.NewUnaryHandlerSimple(invoke, func(ctx context.Context, request *wire.InvocationRequest) (*wire.InvocationResponse, error) {
+		confirmed := confirm(ctx, request.GetMetadata()["crdtmesh.store"], request.GetScheduledTo() > 0)
 		return &wire.InvocationResponse{Status: &wire.RequestStatus{Status: wire.Status_OK, Message: confirmed}}, nil
 	}))
-	node.routes.Handle(publish, connect.NewUnaryHandlerSimple(publish, func(_ context.Context, request *wire.PublishRequest) (*wire.PublishResponse, error) {
-		return &wire.PublishResponse{Write: confirm(request.GetWrite(), request.GetKeep())}, nil
+	node.routes.Handle(publish, connect.NewUnaryHandlerSimple(publish, func(ctx context.Context, request *wire.PublishRequest) (*wire.PublishResponse, error) {
+		return &wire.PublishResponse{Write: confirm(ctx, request.GetWrite(), request.GetKeep())}, nil
 	}))
+	ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+	defer cancel()
 	actor := node.mesh.Actor("home", "work")
-	_, err := Submit(t.Context(), actor, "do", 1, StoredAt(level))
+	_, err := Submit(ctx, actor, "do", 1, StoredAt(level))
 	return map[string]error{
 		"Submit":          err,
-		"Send":            Send(t.Context(), actor, "do", 1, StoredAt(level)),
-		"PublishStoredAt": node.mesh.PublishStoredAt(t.Context(), "home", "news", 1, level),
+		"Send":            Send(ctx, actor, "do", 1, StoredAt(level)),
+		"PublishStoredAt": node.mesh.PublishStoredAt(ctx, "home", "news", 1, level),
 	}
 }
 
@@ -57,21 +62,5 @@ func TestIgnoredLevelIsAnErrorThatNamesTheVersion(t *testing.T) {
 		if !errors.As(err, &failure) || failure.Outcome != Unknown || !strings.Contains(failure.Message, "0.3.0") {
 			t.Errorf("%s: expected an unknown outcome that names the version, got %v", name, err)
 		}
-	}
-}
-
-func TestSubmitUsesADeadlineThatIsLaterThanTheDefault(t *testing.T) {
-	node := newFakeNode(t)
-	const invoke = "/crdtmesh.v1.Actors/Invoke"
-	node.routes.Handle(invoke, connect.NewUnaryHandlerSimple(invoke, func(ctx context.Context, _ *wire.InvocationRequest) (*wire.InvocationResponse, error) {
-		if deadline, _ := ctx.Deadline(); time.Until(deadline) <= defaultTimeout {
-			t.Errorf("expected the caller's deadline, got %v", time.Until(deadline))
-		}
-		return &wire.InvocationResponse{Status: &wire.RequestStatus{Status: wire.Status_OK}}, nil
-	}))
-	ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
-	defer cancel()
-	if _, err := Submit(ctx, node.mesh.Actor("home", "work"), "do", 1); err != nil {
-		t.Fatal(err)
 	}
 }

@@ -3,6 +3,7 @@ package crdtmesh
 import (
 	"encoding/json"
 	"fmt"
+	"iter"
 	"maps"
 	"os"
 	"reflect"
@@ -99,6 +100,12 @@ func TestACopyOfAStateDoesWhatThePythonLibraryDoes(t *testing.T) {
 				if !reflect.DeepEqual(expected, told) {
 					t.Errorf("step %d: expected the mutations %v, got %v", number, expected, told)
 				}
+				switch state := state.(type) {
+				case *Map[any]:
+					expectNoRemovedKey[any](t, state)
+				case *CounterMap:
+					expectNoRemovedKey[int64](t, state)
+				}
 				if expected, got := reading(&step.Reads.Data), reading(read(state)); expected != got {
 					t.Errorf("step %d: expected %s, got %s", number, expected, got)
 				}
@@ -127,6 +134,9 @@ func run(state State, turn []operation, fails bool) (told []string, isRefused bo
 			arguments = append(arguments, value)
 		}
 		method.Call(arguments)
+		for _, argument := range arguments {
+			overwrite(argument.Interface())
+		}
 	}
 	if fails {
 		state.rollBack()
@@ -165,7 +175,45 @@ func read(state State) *wire.Data {
 	case *Flag:
 		value = state.Value()
 	}
-	return mustHold(value)
+	defer overwrite(value)
+	return proto.Clone(mustHold(value)).(*wire.Data)
+}
+
+// overwrite edits a value in place, as a handler may after it has written or read it. No state may change.
+func overwrite(value any) {
+	switch value := value.(type) {
+	case []byte:
+		for i := range value {
+			value[i]++
+		}
+	case []any:
+		for _, item := range value {
+			overwrite(item)
+		}
+		clear(value)
+	case map[string]any:
+		for _, item := range value {
+			overwrite(item)
+		}
+		clear(value)
+	}
+}
+
+// expectNoRemovedKey empties a map in the first iteration of a loop over it, and then rolls that back.
+func expectNoRemovedKey[V any](t *testing.T, state interface {
+	State
+	All() iter.Seq2[string, V]
+	Len() int
+	Clear()
+}) {
+	t.Helper()
+	defer state.rollBack()
+	for key := range state.All() {
+		if state.Len() == 0 {
+			t.Errorf("expected no further key, got %q", key)
+		}
+		state.Clear()
+	}
 }
 
 // reading is a comparable text; elements of a list have no order.

@@ -4,15 +4,23 @@ import asyncio
 from collections import Counter
 from datetime import UTC, datetime
 
-from crdtmesh.sdk import Retry, System, action, follows, listens, timer
+from crdtmesh.sdk import Retry, RetryAfter, System, action, follows, listens, timer
 from crdtmesh.testing.cluster.runs import play
 from tests.kinds.table import FAMILIES, KINDS
 
 SYSTEM = "shop"
 PERIOD_S = 600
+INITIAL_COUNT = 100
 
 RUNS = Counter()
 """How often each actor has run each trigger in the current simulation."""
+
+RETRIED_ERRORS = {
+    "named": ConnectionError,
+    "requested": lambda: RetryAfter(0.1),
+    "named in a group": lambda: ExceptionGroup("tasks", [ConnectionError()]),
+    "requested in a group": lambda: ExceptionGroup("tasks", [RetryAfter(0.1)]),
+}
 
 
 def count_in(state):
@@ -46,11 +54,17 @@ class Called:
         self.record(ctx, trigger)
         return ctx.node_name
 
-    @action(retry=Retry(attempts=3, backoff="100ms"))
-    def fail_once(self, ctx):
+    @action(retry=Retry(attempts=3, backoff="100ms", on=ConnectionError))
+    def fail_once(self, ctx, error: str):
         self.record(ctx, "attempt")
-        if ctx.attempt == 1:
-            raise ConnectionError
+        RUNS[ctx.operation_id] += 1  # `ctx.attempt` does not count a requested retry
+        if RUNS[ctx.operation_id] == 1:
+            failure = RETRIED_ERRORS[error]()
+            raise failure
+
+    @action
+    def fail_in_year(self, ctx, year: int):
+        ctx.effect(ctx.actor, "fail_once", "named", at=datetime(year, 1, 1, tzinfo=UTC))
 
     @action
     def remind(self, ctx):
@@ -79,6 +93,11 @@ class Called:
     @action
     def submit(self, ctx):
         ctx.submit("worker", "echo", "job reply", answers="note")
+        ctx.submit("worker", "do_nothing", job_id=ctx.actor, answers="forward_outcome")
+
+    @action
+    def forward_outcome(self, ctx, result: int | None):
+        return ctx.forward("worker", "take_outcome")
 
     @action
     def ask(self, ctx):
@@ -90,6 +109,12 @@ class Called:
 
 
 class Projection(Called):
+    @action
+    async def init(self, ctx):
+        await super().init(ctx)
+        if ctx.state is not None:
+            ctx.state.setdefault("count", INITIAL_COUNT)
+
     @follows("ledger")
     def on_event(self, ctx, event):
         self.record(ctx, "event")
@@ -99,6 +124,14 @@ class Worker:
     @listens("questions")
     def echo(self, ctx, text: str):
         return text
+
+    @action
+    def do_nothing(self, ctx):
+        pass
+
+    @action
+    def take_outcome(self, ctx, result: int | None):
+        RUNS[ctx.job_id, "forwarded outcome"] += 1
 
     @action
     def fail_first(self, ctx, source: str):
@@ -134,6 +167,26 @@ def triggered(period_s=PERIOD_S, suffix=""):
             self.record(ctx, trigger)
 
     return Triggered
+
+
+class MovedTopic(triggered()):
+    """The method that had the topic "news" now has another topic."""
+
+    @listens("weather")
+    def on_message(self, ctx, trigger: str):
+        self.record(ctx, "weather")
+
+    @listens("news", in_order=True)
+    def on_news(self, ctx, trigger: str):
+        self.record(ctx, trigger)
+
+
+class RenamedSubscriber(Called):
+    """The method of the topic "news" has another name, without `was=`."""
+
+    @listens("news", in_order=True)
+    def on_news(self, ctx, trigger: str):
+        self.record(ctx, trigger)
 
 
 def release(actor_class, kinds=KINDS, suffix="", **options):

@@ -2,10 +2,11 @@
 
 import asyncio
 import itertools
+from contextlib import suppress
 from typing import NamedTuple
 
 from crdtmesh.cli.state.restored_entries import Restorer
-from crdtmesh.common.entry_keys import INSTANCE_SEPARATOR, RecordKind
+from crdtmesh.common.entry_keys import INSTANCE_SEPARATOR, RecordKind, split_entry_key
 from crdtmesh.node.data.backup_entries import SavedEntry
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.sdk import ActorRef, System, action, listens, timer
@@ -49,6 +50,23 @@ class Living(Called):
         RUNS[ctx.ref, "subscription"] += 1
 
 
+class InterruptedRestorer(Restorer):
+    """Stops after it has written a state, and before it records the instance."""
+
+    async def _record(self, state, kind):
+        raise InterruptedError
+
+
+class LateRestorer(Restorer):
+    """A call creates the instance after it was found missing, and before it is written."""
+
+    async def _write(self, saved, live, operations):
+        name, parent = split_entry_key(saved.key.key)
+        for _ in range(2):
+            await self.client.invoke(SYSTEM, name, "add", parent=parent)
+        return await super()._write(saved, live, operations)
+
+
 class Instance(NamedTuple):
     """An instance with its ways in and out. Its twin has the same name and another template."""
 
@@ -86,9 +104,19 @@ class Instance(NamedTuple):
             await self.request(client.spawn)
         elif self.way_in == "revival":  # like a write that was concurrent with the end, this leaves only a state
             await client.counter(SYSTEM, key.key).increment()
+        elif self.way_in == "repeated-restore":
+            with suppress(InterruptedError):
+                await self._restore_missing(InterruptedRestorer, client, key)
+            await self._restore_missing(Restorer, client, key)
+        elif self.way_in == "late-restore":
+            await self._restore_missing(LateRestorer, client, key)
+            assert 2 == await self.request(client.invoke, "count")
         else:
             result = await Restorer(client, "local", only_missing=False, is_dry_run=False).restore(self._saved(key))
             assert ("created", "") == (result.action, result.reason)
+
+    async def _restore_missing(self, restorer, client, key):
+        await restorer(client, "local", only_missing=True, is_dry_run=False).restore(self._saved(key))
 
     def _saved(self, key):
         has_ballot = self.family == "single-writer"
@@ -112,11 +140,13 @@ class Instance(NamedTuple):
 
 
 def all_instances():
-    """Returns an instance for each possible pair of ways."""
+    """Returns an instance for each possible pair of ways. The disturbed restores get only one way out."""
     called = [Instance(family, "call", way_out) for family, ways in WAYS_OUT.items() for way_out in ways]
     spawned = [each._replace(way_in="spawn") for each in called]
     restored = [each._replace(way_in="restore") for each in called if each.is_stateful]
-    return [*called, *spawned, *restored, Instance("CRDT", "revival", "expiry")]
+    repeated = [each._replace(way_in="repeated-restore") for each in restored if each.way_out == "client.delete"]
+    late = [each._replace(way_in="late-restore") for each in repeated if each.family == "single-writer"]
+    return [*called, *spawned, *restored, *repeated, *late, Instance("CRDT", "revival", "expiry")]
 
 
 def system_of(instances, *, has_ttls=True):

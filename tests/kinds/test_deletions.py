@@ -1,10 +1,15 @@
 """Deletions of many actors, and deletions at a node that lacks the state."""
 
 import asyncio
+from dataclasses import dataclass
+from functools import partial
+from unittest import mock
 
 import pytest
 
-from crdtmesh.sdk import CallTimeout
+from crdtmesh.cli.actors import rebuild
+from crdtmesh.sdk import ActorRef, CallTimeout, System, action, applies
+from crdtmesh.sdk.client.migration import Migration
 from tests.kinds.actors import SYSTEM, Called, Subject, release, simulate, triggered
 from tests.kinds.lives import Instance, system_of
 from tests.kinds.table import KINDS, Kind
@@ -22,16 +27,19 @@ async def needs_majority(request):
     return False
 
 
-def test_only_a_state_that_is_written_at_a_majority_cannot_be_deleted_offline():
+@pytest.mark.parametrize("earlier_calls", [0, 30], ids=["new client", "fast path"])
+def test_only_a_state_that_is_written_at_a_majority_cannot_be_deleted_offline(earlier_calls):
     async def scenario(cluster):
         office, till = cluster.client("n1"), cluster.client("n3")
+        for _ in range(earlier_calls):
+            await till.state.delete(SYSTEM, "absent", "PNCounter")
         cluster.partition("n3")
         await cluster.advance(15)
         for kind in KINDS:
             await Subject(office, kind).invoke("add")
         await office.counter(SYSTEM, "sales").increment()
         expected = [kind.family in ("single-writer", "history") for kind in KINDS]
-        for delete in (till.delete, till.state.delete):
+        for delete in (till.delete, till.state.delete, partial(till.state.delete, type_name="LWWRegister")):
             requests = [delete(SYSTEM, kind.name, parent=kind.parent) for kind in KINDS]
             assert expected == await asyncio.gather(*map(needs_majority, requests))
         for type_name in ("", "PNCounter"):
@@ -125,3 +133,54 @@ def test_namesake_stays_deleted_if_it_is_deleted_just_after_both_were_created():
         assert [other.parent] * 20 == [each.parent for each in await client.instances(SYSTEM)]
 
     simulate(scenario, system_of(pair), nodes=3)
+
+
+@dataclass
+class Tally:
+    count: int = 0
+
+
+class Sourced:
+    @action
+    def add(self, ctx):
+        ctx.emit(Tally(1))
+
+    @applies
+    def added(self, state, event: Tally):
+        state.count += event.count
+
+
+async def rebuild_all(client, parent):
+    await rebuild._rebuild_actors(client, ActorRef(SYSTEM, parent), force=False, timeout_s=10, output="json")
+
+
+async def migrate_all(client, parent):
+    migration = Migration(client, SYSTEM, ["unused"], is_dry_run=False, failed=print, progressed=print)
+    await migration.run(*await migration.select(parent))
+    assert 0 == migration.failed_count
+
+
+@pytest.mark.parametrize("nodes", [1, 3])
+@pytest.mark.parametrize("command", [rebuild_all, migrate_all])
+def test_command_for_a_template_does_not_recreate_an_instance_that_is_deleted_after_its_listing(command, nodes):
+    system = System(SYSTEM)
+    system.actor("cart", unnamed=True, state=Tally, history="9d")(Sourced)
+
+    async def scenario(cluster):
+        client = cluster.client("n1")
+        invoke = client.invoke
+
+        async def invoke_after_deletion(*arguments, **options):
+            await cluster.client(cluster.names[-1]).delete(SYSTEM, "bob", parent="cart")
+            return await invoke(*arguments, **options)
+
+        for name in ("ann", "bob"):
+            await invoke(SYSTEM, name, "add", parent="cart")
+        await cluster.advance(1)
+        with mock.patch.object(client, "invoke", invoke_after_deletion):
+            await command(client, "cart")
+        await cluster.advance(5)
+        assert ["ann"] == [each.name for each in await client.instances(SYSTEM)]
+        assert await client.state.get(SYSTEM, "bob", parent="cart") is None
+
+    simulate(scenario, system, nodes)

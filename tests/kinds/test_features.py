@@ -4,11 +4,26 @@ import asyncio
 import contextlib
 import re
 import time
+from datetime import UTC, datetime
 
 import pytest
 
+from crdtmesh.common.entry_keys import entry_key
+from crdtmesh.crdts import Operation
 from crdtmesh.sdk import Host
-from tests.kinds.actors import PERIOD_S, SYSTEM, Projection, Subject, release, simulate, triggered
+from crdtmesh.sdk.state import EntryUpdate
+from crdtmesh.wire.gen.crdtmesh.v1.actors_pb2 import RebuildRequest
+from tests.kinds.actors import (
+    INITIAL_COUNT,
+    PERIOD_S,
+    RETRIED_ERRORS,
+    SYSTEM,
+    Projection,
+    Subject,
+    release,
+    simulate,
+    triggered,
+)
 from tests.kinds.table import KINDS, REFUSALS, Feature, works
 
 TTL_S = 2.5 * PERIOD_S
@@ -77,8 +92,14 @@ async def route(actor):
 
 @checks(Feature.RETRY)
 async def retry(actor):
-    await actor.request("send", "fail_once", delay=0)
-    await expect_runs(actor, "attempt", 2)
+    for error in RETRIED_ERRORS:
+        await actor.request("send", "fail_once", error, delay=0)
+    past_years = (1970, 1971)  # on the wire, 0 means a plain call, and a small time means a delay
+    for year in past_years:
+        await actor.request("send", "fail_once", "named", at=datetime(year, 1, 1, tzinfo=UTC))
+        await actor.invoke("fail_in_year", year)
+    calls = len(RETRIED_ERRORS) + 2 * len(past_years)
+    await expect_runs(actor, "attempt", 2 * calls)
 
 
 @checks(Feature.TIMER)
@@ -119,6 +140,7 @@ async def message_reply(actor):
 async def job_reply(actor):
     await actor.invoke("submit")
     await expect_runs(actor, "job reply")
+    await expect_runs(actor, "forwarded outcome")
 
 
 @checks(Feature.JOB)
@@ -183,13 +205,39 @@ async def revisions(actor):
 
 @checks(Feature.HISTORY)
 async def history(actor):
-    await actor.invoke("add")
-    assert ["add", "add"] == [event.action async for event in actor.request("history")]
+    async def actions():
+        return [event.action async for event in actor.request("history")]
+
+    async def update_alone(operation):
+        await actor.client.state.update(SYSTEM, key, "LWWRegister", operation)
+
+    async def update_in_batch(operation):
+        neighbour = EntryUpdate(f"{{{key}}}edits", "PNCounter", Operation("increment", (1,)))
+        await actor.client.state.update_together(SYSTEM, [EntryUpdate(key, "LWWRegister", operation), neighbour])
+
+    key = entry_key(actor.kind.name, actor.kind.parent)
+    for update in (update_alone, update_in_batch):
+        await actor.invoke("add")
+        assert ["add", "add"] == await actions()
+        await update(Operation("set", ({"count": 7},)))
+        assert 7 == await actor.invoke("count")
+        assert ["add", "add", "crdtmesh.update"] == await actions()
+        await update(Operation("clear"))
+        await actor.invoke("add")
+        assert ["add"] == await actions()
 
 
 @checks(Feature.PROJECTION)
 async def projection(actor):
     await expect_runs(actor, "event")
+    request = RebuildRequest(actor={"system": SYSTEM, "name": actor.kind.name}, force=True)
+    for idle_s in (0, 30):  # active, and passivated
+        await asyncio.sleep(idle_s)
+        before = actor.runs("event")
+        await actor.client.unary("Actors.RebuildProjection", request, None)
+        await expect_runs(actor, "event", before + 1)
+        if actor.kind.state is not None:
+            assert INITIAL_COUNT == await actor.invoke("count")
 
 
 async def outcome_of(check):

@@ -6,15 +6,31 @@ from typing import NamedTuple
 
 import pytest
 
-from crdtmesh.sdk import CallError, PeerLost, timer
-from tests.kinds.actors import PERIOD_S, RUNS, SYSTEM, Called, Subject, release, simulate, triggered
+from crdtmesh.cli.actors import rebuild
+from crdtmesh.edge.grpc_api import kept_calls
+from crdtmesh.sdk import ActorRef, CallError, PeerLost, follows, timer
+from crdtmesh.ui import work
+from tests.kinds.actors import (
+    PERIOD_S,
+    RUNS,
+    SYSTEM,
+    Called,
+    MovedTopic,
+    RenamedSubscriber,
+    Subject,
+    release,
+    simulate,
+    triggered,
+)
 from tests.kinds.lives import TTL_S, Instance, all_instances, survey, system_of
-from tests.kinds.table import KINDS, Kind
+from tests.kinds.table import KINDS, Feature, Kind, works
 
 RELEASES = {
     "usual": lambda: release(triggered()),
     "renamed": lambda: release(triggered(suffix="_renamed"), suffix="-renamed"),
     "faster": lambda: release(triggered(PERIOD_S // 2)),
+    "moved": lambda: release(MovedTopic),
+    "other method": lambda: release(RenamedSubscriber),
     "bare": lambda: release(Called),
 }
 
@@ -32,6 +48,7 @@ LIVES = {
     "restart": Life("usual", ["call", "schedule", "usual"]),
     "rename": Life("usual", ["call", "schedule", "renamed"]),
     "rollback": Life("usual", ["call", "schedule", "renamed", "usual"]),
+    "moved topic": Life("usual", ["call", "moved"]),
     "new triggers": Life("bare", ["call", "usual", "call"]),
     "removed triggers": Life("usual", ["call", "bare"], occurrences=0),
     "shorter period": Life("usual", ["call", "faster"], occurrences=2),
@@ -68,6 +85,7 @@ def test_triggers_follow_the_life_of_each_kind(life, nodes):
             await take_step(cluster, actors, step)
         await cluster.advance(10)
         RUNS.clear()
+        await client.publish(SYSTEM, "news", "early message")  # before a timer activates the actors
         await cluster.advance(PERIOD_S)
         await client.publish(SYSTEM, "news", "message")
         await client.publish(SYSTEM, "news", "durable message", keep=True)
@@ -76,7 +94,7 @@ def test_triggers_follow_the_life_of_each_kind(life, nodes):
     simulate(scenario, RELEASES[life.first](), nodes)
 
     counts = dict.fromkeys(("timer", "cron"), life.occurrences)
-    counts |= dict.fromkeys(("message", "durable message"), min(1, life.occurrences))
+    counts |= dict.fromkeys(("early message", "message", "durable message"), min(1, life.occurrences))
     counts["schedule"] = life.steps.count("schedule")
     existing = [kind for kind in KINDS if not (kind.is_instance and life.steps[-1] == "delete")]
     assert {(kind.name, trigger): count for kind in existing for trigger, count in counts.items() if count} == dict(
@@ -107,6 +125,45 @@ def test_status_shows_a_schedule_until_it_is_stored():
         assert 1 == actor.runs("cron")
 
     simulate(scenario, release(triggered(), [kind]), nodes=3)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("later", "action"), [("renamed", "on_message"), ("other method", "on_news")])
+def test_backlog_of_each_kind_is_found_by_its_listed_action_after_a_release(later, action):
+    async def scenario(cluster):
+        client = cluster.client()
+        await take_step(cluster, [Subject(client, kind) for kind in KINDS], "call")
+        for kind in KINDS:
+            await client.pause_calls(SYSTEM, kind.parent or kind.name)
+        await client.publish(SYSTEM, "news", "message", keep=True)
+        await take_step(cluster, [], later)
+        await cluster.advance(3)
+        assert len(KINDS) == (await work.calls(client.unary, {"action": action}, 100))["count"]
+
+    simulate(scenario, RELEASES["usual"](), nodes=1)
+
+
+class Stuck(Called):
+    @follows("ledger", from_start=True)
+    def on_event(self, ctx, event):
+        raise ValueError("no price")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("suffix", ["", "-renamed"])
+def test_rebuild_finds_the_failing_event_of_each_kind_among_other_work(suffix, monkeypatch):
+    monkeypatch.setattr(kept_calls, "ROWS_MAX", 2)
+    kinds = [kind for kind in KINDS if works(Feature.PROJECTION, kind)]
+
+    async def scenario(cluster):
+        client = cluster.client()
+        await client.invoke(SYSTEM, "ledger", "add")
+        cluster.restart("n1", release(Stuck, kinds, suffix))
+        await asyncio.sleep(20)
+        for kind in kinds:
+            assert "no price" in await rebuild._stuck(client, ActorRef(SYSTEM, kind.name + suffix))
+
+    simulate(scenario, release(Stuck, kinds), nodes=1)
 
 
 # --- every way in with every way out

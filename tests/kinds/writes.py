@@ -119,6 +119,20 @@ async def update(mesh, name):
     yield await value_of(mesh, name) == 1
 
 
+@writes("State.Update")
+async def persist_counter(mesh, name):
+    await mesh.client.counter(SHOP, name, ttl=PERIOD_S).increment()
+    yield lambda client: client.state.update(SHOP, name, "PNCounter", [], ttl=0)
+    yield await value_of(mesh, name) == 1
+
+
+@writes("State.Update")
+async def persist_register(mesh, name):
+    await mesh.client.state.swap(SHOP, name, 1, ttl=PERIOD_S)
+    yield lambda client: client.state.update(SHOP, name, "LWWRegister", [], ttl=0)
+    yield await value_of(mesh, name) == 1
+
+
 @writes("State.Delete")
 async def delete_entry(mesh, name):
     await mesh.client.set(SHOP, name).add(1)

@@ -2,7 +2,7 @@
 
 import random
 import warnings
-from dataclasses import field, make_dataclass
+from dataclasses import dataclass, field, make_dataclass
 
 import pytest
 
@@ -11,10 +11,17 @@ from crdtmesh.wire import payloads
 from tests.unit.crdtmesh.sdk.deployments import deployment, plain, release
 
 
+@evolves(upcast=lambda _, stored: {"cents": 100 * stored["euros"]})
+@dataclass
+class Line:
+    cents: int
+
+
 class Model:
     """The declarations of the running release, and the value that each instance must have in it."""
 
-    def __init__(self):
+    def __init__(self, has_lines):
+        self.has_lines = has_lines
         self.names = ["cart"]
         self.defaults = {"f0": 0}
         self.upcasters = []
@@ -54,7 +61,10 @@ class Model:
         self.names.append(f"cart{len(self.names)}")
 
     def state_class(self):
-        kind = make_dataclass("Cart", [(name, int, field(default=default)) for name, default in self.defaults.items()])
+        fields = [(name, int, field(default=default)) for name, default in self.defaults.items()]
+        if self.has_lines:  # the version of a nested class is part of the state's type URL
+            fields.append(("lines", list[Line], field(default_factory=lambda: [Line(200)])))
+        kind = make_dataclass("Cart", fields)
         return evolves(upcast=list(self.upcasters))(kind) if self.upcasters else kind
 
 
@@ -65,12 +75,14 @@ async def assert_readers_agree(mesh, model, kind, rng):
     def declared(value):
         return {name: value[name] for name in model.defaults}
 
+    lines = {"lines": [{"cents": 200}]} if model.has_lines else {}
     for name, value in expected.items():
         assert value == declared(await mesh.call(name, "get", parent=parent))
-        assert value == await mesh.call(name, "show", parent=parent)
+        assert value | lines == await mesh.call(name, "show", parent=parent)
     query = f"SELECT name, {columns} FROM {parent}"
     async with mesh.client.live("shop", parent=parent, of=kind) as typed:
-        assert expected == {name: plain(value) for name, value in typed.items()}
+        whole = {name: value | lines for name, value in expected.items()}
+        assert whole == {name: plain(value) for name, value in typed.items()}
         assert expected == {row.pop("name"): row for row in typed.sql(query)}
         assert 0 == typed.awaiting_migration
     # Readers without classes show the right value, or count the state as outdated.
@@ -86,9 +98,10 @@ async def assert_readers_agree(mesh, model, kind, rng):
     return outdated_count
 
 
+@pytest.mark.parametrize("has_lines", [False, True])
 @pytest.mark.parametrize("seed", range(4))
-async def test_all_readers_agree_after_each_release_write_and_migration(seed):
-    rng, model = random.Random(seed), Model()
+async def test_all_readers_agree_after_each_release_write_and_migration(seed, has_lines):
+    rng, model = random.Random(seed), Model(has_lines)
     kind = model.state_class()
     changes = [model.add_field, model.remove_field, model.convert_field, model.rename_template]
     async with deployment(release(kind)) as mesh:

@@ -382,6 +382,40 @@ test('a rollback undoes an edit of stored bytes', () => {
   assert.deepEqual([...state.value], [1])
 })
 
+/** The parts of a state that a handler can edit in place, at the key 0. */
+const EDITABLE = [
+  { kind: 'an object', part: 'value', make: () => ({ 0: 1 }) },
+  { kind: 'an array', part: 'value', make: () => [1] },
+  { kind: 'a Buffer', part: 'value', make: () => Buffer.from([1]) },
+  { kind: 'a Uint8Array', part: 'value', make: () => Uint8Array.of(1) },
+  { kind: 'tags', part: 'tags', make: () => ({ 0: '1' }) },
+]
+
+for (const { kind, part, make } of EDITABLE) {
+  for (const source of ['a constant', 'the node']) {
+    test(`an edit of ${kind} from ${source} changes only the state, and only if its turn succeeds`, async () => {
+      const constant = make()
+      constant[0] += 1
+      const before = constant[0]
+      const State = opaque(make)
+      const handlers = {
+        assign: (state) => void Object.assign(state, { [part]: constant }),
+        edit(state, fails) {
+          state[part][0] += 1
+          if (fails) throw new Error('declined')
+          return state[part][0]
+        },
+      }
+      const tested = new TestActor('shop', actor('edited', State, handlers))
+      if (source === 'a constant') await tested.call('assign')
+      else tested.state.load({ ...turn(State, { tags: {} }, () => constant), tags: { 0: `${before}` } })
+      await assert.rejects(tested.call('edit', true), /declined/)
+      assert.equal((await tested.call('edit', false)).result, before + 1)
+      assert.equal(constant[0], before)
+    })
+  }
+}
+
 test('a host warns if two actors hold a constant beside a getter', async (t) => {
   const warnings = []
   setLogger({ warn: (_, message) => warnings.push(message) })

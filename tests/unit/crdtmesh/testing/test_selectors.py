@@ -1,12 +1,16 @@
 """Selectors of work, where actors and instances of several templates have the same name."""
 
+from unittest import mock
+
 import pytest
 
 from crdtmesh.cli.actors import calls
 from crdtmesh.cli.actors.dead_letters import Selection
 from crdtmesh.cli.actors.queues import SelectedWork
+from crdtmesh.edge.grpc_api import kept_calls
 from crdtmesh.runtime.abilities import FeatureGate
-from crdtmesh.sdk import Context, InvalidRequest, Retry, System, action
+from crdtmesh.runtime.durable import call_index, call_list
+from crdtmesh.sdk import Context, InvalidRequest, Retry, System, action, listens
 from crdtmesh.testing import ActorTestKit
 from crdtmesh.ui import work
 
@@ -25,6 +29,10 @@ async def kit():
         @action(retry=Retry(attempts=1))
         async def fail(self, ctx: Context) -> None:
             raise ValueError
+
+        @listens("news")
+        async def read(self, ctx: Context) -> None:
+            pass
 
     for name in ("order", "customer", "mailer"):
         system.actor(name, unnamed=name != "mailer")(Actor)
@@ -52,6 +60,58 @@ async def drop_dead(kit, **options):
     await send_to_all(kit, "fail", 0)
     await kit.advance(1)
     await calls._change(kit, "dropped", kit.drop_calls, Selection(**options), "text")
+
+
+@pytest.fixture
+def short_lists(monkeypatch):
+    """The work of the other targets then fills a list."""
+    monkeypatch.setattr(kept_calls, "ROWS_MAX", 2)
+    monkeypatch.setattr(call_list, "MESSAGES_LISTED_MAX", 2)
+
+
+@pytest.mark.usefixtures("short_lists")
+@pytest.mark.parametrize("action", ["remind", "fail", "read"], ids=["delayed", "dead", "message"])
+@pytest.mark.parametrize(("parent", "name"), sorted(TARGETS))
+async def test_work_beyond_a_full_list_is_found_by_a_filter_and_dropped_by_its_id(kit, action, parent, name):
+    async def ids():
+        listed = await work.calls(kit.unary, {"actor": f"shop/{name}", "parent": parent, "action": action}, 10)
+        return [call["id"] for call in listed["calls"]]
+
+    await send_to_all(kit, "fail", 0)
+    await send_to_all(kit, delay=0)
+    await kit.advance(1)
+    await send_to_all(kit)
+    for declared in ("order", "customer", "mailer"):
+        await kit.pause_calls("shop", declared, "read")
+    await kit.publish("shop", "news", keep=True)
+
+    assert [True] == await kit.drop_calls(*await ids())
+    assert [] == await ids()
+    dead = TARGETS - {(parent, name)} if action == "fail" else TARGETS
+    assert dead == {(call.parent, call.actor) for call in await kit.dead_letters()}
+
+
+WORK = {
+    "delayed call": lambda kit, name: kit.send("shop", name, "remind", parent="order", delay=60),
+    "dead letter": lambda kit, name: kit.send("shop", name, "fail", parent="order", delay=0),
+    "job": lambda kit, name: kit.submit("shop", name, "remind", parent="order", delay=60),
+    "schedule": lambda kit, name: kit.schedule("shop", name, "remind", parent="order", cron="@daily"),
+    "message": lambda kit, _: kit.publish("shop", "news", keep=True),
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("create", WORK.values(), ids=WORK)
+async def test_drop_of_many_ids_takes_linear_work(kit, create):
+    count = 60
+    await kit.pause_calls("shop", "mailer")
+    for number in range(count):
+        await create(kit, str(number))
+    await kit.advance(1)
+    ids = sorted(call.id for call in await kit.kept_calls())
+    with mock.patch.object(call_index, "blake2b", wraps=call_index.blake2b) as hashes:
+        assert [True] * count == await kit.drop_calls(*ids)
+    assert hashes.call_count < 8 * count
 
 
 @pytest.mark.parametrize("drop", [drop_delayed, drop_dead])

@@ -554,10 +554,10 @@ def test_rival_that_crashes_after_its_prepare_delays_a_write_by_one_second() -> 
     assert (STATE_CHANGED, "anna") == mesh.told("a", call)
 
 
-@pytest.mark.parametrize("unsent", ["ba", "bc"])
-@pytest.mark.parametrize("crash_ms", [0, 2_500])
-def test_write_succeeds_if_a_crashed_rival_got_the_promise_of_only_one_voter(unsent: str, crash_ms: int) -> None:
-    mesh = with_unused_ballot(unsent)
+@pytest.mark.parametrize("unsent", [(), ("ba",), ("bc",), ("ba", "bc")], ids=str)
+@pytest.mark.parametrize("crash_ms", [0, 50, 1_000, 2_500])
+def test_write_succeeds_whichever_promises_a_crashed_rival_got(unsent: tuple[str, ...], crash_ms: int) -> None:
+    mesh = with_unused_ballot(*unsent)
     call = mesh.ask("a", "swap", "again", timeout_ms=10_000)
     for elapsed_ms in range(0, 5_000, 50):
         if elapsed_ms == crash_ms:

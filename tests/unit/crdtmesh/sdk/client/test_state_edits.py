@@ -1,15 +1,18 @@
 """Corrections of an actor's state by hand, on a simulated node."""
 
 import asyncio
-from dataclasses import dataclass
+import inspect
+import json
+from dataclasses import dataclass, field
 from unittest import mock
 
 import pytest
 from google.protobuf.wrappers_pb2 import Int64Value
 
+from crdtmesh.cli.state import swaps
 from crdtmesh.cli.state.edits import expected_value, register_value
 from crdtmesh.crdts import Operation
-from crdtmesh.sdk import Context, System, action, applies
+from crdtmesh.sdk import Context, System, action, applies, evolves
 from crdtmesh.sdk.client.state_edits import value_for_node
 from crdtmesh.sdk.entries.json_values import plain_json
 from crdtmesh.sdk.entries.message_fields import MessageFields, no_types
@@ -138,3 +141,50 @@ async def test_compare_and_set_matches_a_printed_message(cluster):
             expected = await expected_value(client, ActorRef("bank", "ann", "account"), value)
         written = await client.state.compare_and_set("bank", "ann", expected, None, parent="account")
         assert is_applied == written.applied
+
+
+@evolves(upcast=lambda _, stored: stored)
+@dataclass
+class Versioned:
+    value: int = 0
+
+
+@dataclass
+class Nested:
+    value: int = 0
+    lines: list[Versioned] = field(default_factory=lambda: [Versioned()])
+
+
+@dataclass
+class Flat:
+    value: int = 0
+
+
+class Tagged:
+    @action
+    def add(self, ctx: Context) -> list:
+        if ctx.state.value == 0:
+            ctx.tags["tier"] = "gold"
+        ctx.state.value += 4711
+        return [ctx.state.value, dict(ctx.tags)]
+
+
+STATES = {each.__name__: each for each in (Flat, Versioned, Nested, Int64Value)}
+tagged = System("tagged")
+for state_name, state_class in STATES.items():
+    tagged.actor(state_name, unnamed=True, state=state_class)(Tagged)
+
+
+@pytest.mark.parametrize("command", [swaps.swap, swaps.compare_and_set], ids=lambda each: each.name)
+@pytest.mark.parametrize("parent", STATES)
+@simulated(tagged, seeds=[1], count=1)
+async def test_each_command_edits_the_printed_state_of_each_encoding_and_keeps_its_tags(cluster, command, parent):
+    client = cluster.client()
+    await client.invoke("tagged", "ann", "add", parent=parent)
+    printed = json.dumps(plain_json((await client.state.get("tagged", "ann", parent=parent)).value))
+    arguments = {"key": "tagged/ann", "parent": parent, "value": printed.replace("4711", "1000")}
+    if command is swaps.compare_and_set:
+        arguments["expected"] = printed
+    with mock.patch("crdtmesh.cli.state.edits.message_fields", return_value=MessageFields(no_types)):
+        await inspect.unwrap(command.callback)(client, output="json", ttl=None, operation_id="", **arguments)
+    assert [5711, {"tier": "gold"}] == await client.invoke("tagged", "ann", "add", parent=parent)

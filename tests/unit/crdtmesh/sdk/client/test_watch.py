@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import copy
 from collections.abc import Sequence
 from contextlib import aclosing
 from itertools import pairwise
@@ -158,6 +159,36 @@ def test_joined_changes_say_what_all_of_them_say(steps: list[tuple[frozenset[Any
     assert {key: old[key] for key in old.keys() - new.keys()} == priced.change.removed
     both = old.keys() & new.keys()
     assert {key: (old[key], new[key]) for key in both if old[key] != new[key]} == priced.change.changed
+
+
+@pytest.mark.slow
+@given(st.lists(st.tuples(MAPS, st.booleans()), min_size=1, max_size=6), st.integers(1, 3))
+def test_values_and_tokens_are_right_across_snapshots_and_a_readers_edits(steps, merged) -> None:
+    responses, stored = numbered([]), [{}]
+    for number, (amounts, is_snapshot) in enumerate(steps, 1):
+        stored.append({key: {"cents": cents} for key, cents in amounts.items()})
+        response = state_pb2.WatchStateResponse(
+            snapshot_begins=int(is_snapshot), snapshot_complete=is_snapshot, resume_token=f"{number}"
+        )
+        if is_snapshot:
+            entry = response.changes.add(kind=state_pb2.StateChange.PRESENT, key=PRICES)
+            values.fill_value(entry.value, PRICES.type, stored[-1])
+        else:
+            response.changes.append(prices(*stored[-2:]))
+        responses.append(response)
+
+    known, token, seen = _Shown(), "", {}
+    for start in range(0, len(responses), merged):
+        for event in map(known.complete, _events(responses[start : start + merged], token)):
+            token = event.token
+            if event.kind in ("snapshot", "present"):
+                assert "" == token  # any token would skip the rest of the snapshot
+            if event.value is not None:
+                seen = copy.deepcopy(event.value)
+                for record in event.value.values():
+                    record["cents"] = -1
+                event.value.pop("a", None)
+        assert stored[int(token)] == seen
 
 
 def test_changes_that_cancel_out_produce_no_empty_change() -> None:
