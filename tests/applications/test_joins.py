@@ -26,9 +26,31 @@ system.actor("cart", state=dict, write="local")(Items)
 system.actor("session", state=dict, unnamed=True, ttl=5)(Items)
 
 
-def simulate(scenario, absent=("n1", "n2")):
+tills = System("tills")
+HELD_WORK = {
+    "message": lambda ctx: ctx.broadcast("sales", "work", keep=True),
+    "named call": lambda ctx: ctx.effect("till", "add", "work", keep=True, call_id="receipt"),
+    "named delayed call": lambda ctx: ctx.effect("till", "add", "work", delay=1, call_id="reminder"),
+}
+"""Work for which a node holds the turn's result until it has its cluster's state."""
+
+
+@tills.actor("till", state="ORSet")  # a CRDT actor runs at the node that is called
+class Till:
+    @action
+    def sell(self, ctx: Context, work: str) -> None:
+        ctx.state.add("sale")
+        HELD_WORK[work](ctx)
+
+    @action
+    def add(self, ctx: Context, item: str) -> list[str]:
+        ctx.state.add(item)
+        return sorted(ctx.state)
+
+
+def simulate(scenario, absent=("n1", "n2"), systems=(system,)):
     with without_machines(absent):
-        run = play(lambda cluster: scenario(cluster, machines_of(cluster)), [system], 1, count=3)
+        run = play(lambda cluster: scenario(cluster, machines_of(cluster)), systems, 1, count=3)
     if run.error is not None:
         raise run.error
 
@@ -78,6 +100,27 @@ def test_node_with_part_of_the_data_waits_for_its_source_also_after_a_restart():
         assert ["old", "new"] == await client.invoke("shop", "cart", "add", "new")
 
     simulate(scenario)
+
+
+@pytest.mark.parametrize("work", HELD_WORK)
+def test_work_that_times_out_at_an_incomplete_node_frees_its_actor_and_stores_nothing(work):
+    async def scenario(cluster, machines):
+        await lose_the_source(cluster, machines, "n1")
+        cluster.crash("n1")  # with an incomplete copy, it becomes ready only after a restart
+        cluster.restart("n1")
+        await until(machines, lambda: machines.is_ready("n1"))
+        client = cluster.client("n1")
+        with pytest.raises(CallError):
+            await client.invoke("tills", "till", "sell", work, timeout=2)
+        await machines.wait(1)
+        assert ["note"] == await client.invoke("tills", "till", "add", "note", timeout=2)
+
+        cluster.restart("n3")
+        await until(machines, lambda: "n1" in voters_at(machines, "n1"))
+        await machines.wait(5)
+        assert ["note"] == await client.invoke("tills", "till", "add", "note")
+
+    simulate(scenario, systems=(system, tills))
 
 
 def test_node_that_never_met_the_source_waits_for_it_too():
@@ -185,27 +228,40 @@ def test_abandoned_join_delays_expiry_until_the_peer_is_removed():
     simulate(scenario)
 
 
-def test_non_voter_removes_the_only_voter_only_by_force():
+@pytest.mark.parametrize(
+    ("non_voters", "voters"),
+    [(["n1"], ["n3"]), (["n1", "n2"], ["n3"]), (["n1"], ["n2", "n3"])],
+    ids=["one of each", "two non-voters", "two voters"],
+)
+def test_non_voter_removes_the_last_voters_only_by_force(non_voters, voters):
     async def scenario(cluster, machines):
-        machines.add("n1", votes=False)
+        machines.add(*non_voters, votes=False)
         await machines.wait(6)
         client = cluster.client("n1")
         await client.invoke("shop", "account", "add", "old")
-        await machines.retire("n3")
+        for name in voters:
+            await machines.retire(name)
         await machines.wait(20)
 
-        with pytest.raises(CallError, match=r"'n3' stays on the voter list.*--force"):
-            await client.remove_member("n3")
-        assert "older version" not in await warnings_at(cluster, "n1")
-        await client.remove_member("n3", force=True)
+        for name in voters:
+            with pytest.raises(CallError, match=rf"'{name}' stays on the voter list.*--force"):
+                await client.remove_member(name)
+            assert "older version" not in await warnings_at(cluster, "n1")
+            await client.remove_member(name, force=True)
         assert ["old", "new"] == await client.invoke("shop", "account", "add", "new")
 
-    simulate(scenario)
+    simulate(scenario, absent={"n1", "n2"}.difference(voters))
 
 
-@pytest.mark.parametrize(("absent", "lost"), [(["n1"], ["n2"]), ([], ["n1", "n2"])])
-def test_restored_voter_counts_once_all_other_voters_are_removed(absent, lost):
+@pytest.mark.parametrize(
+    ("absent", "non_voters", "lost"),
+    [(["n1"], [], ["n2"]), ([], [], ["n1", "n2"]), (["n1"], ["n1"], ["n2"]), (["n1"], ["n1"], ["n2", "n1"])],
+    ids=["two voters", "three voters", "surviving non-voter", "lost non-voter"],
+)
+def test_restored_voter_counts_once_all_other_voters_are_removed(absent, non_voters, lost):
     async def scenario(cluster, machines):
+        machines.add(*non_voters, votes=False)
+        await machines.wait(6)
         client = cluster.client("n3")
         await client.invoke("shop", "account", "add", "old")
         for name in (*lost, "n3"):

@@ -15,7 +15,17 @@ from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.wire.gen.crdtmesh.v1.actors_pb2 import StreamItem
 
 
-@pytest.mark.parametrize("wants_request", [False, True])
+@pytest.mark.parametrize(
+    ("step", "request_count", "is_early"),
+    [
+        ("next", 1, False),
+        ("send", 2, False),
+        ("done", 1, False),
+        ("next", 0, True),
+        ("send", 2, True),
+        ("done", 0, True),
+    ],
+)
 @pytest.mark.parametrize(
     ("message", "code"),
     [
@@ -24,17 +34,19 @@ from crdtmesh.wire.gen.crdtmesh.v1.actors_pb2 import StreamItem
         ("ValueError: sold out", ErrorCode.HANDLER_ERROR),
     ],
 )
-def test_step_fails_as_host_lost_only_if_its_host_lacks_the_stream(message, code, wants_request):
+def test_step_fails_as_host_lost_only_if_its_host_lacks_the_stream(message, code, step, request_count, is_early):
     failure = CallFailure(0, ErrorCode.HANDLER_ERROR, Outcome.NOT_APPLIED, message)
     ask = AsyncMock(side_effect=[Answer(), Answer(failure=failure)])
     call = Mock(ContractCall, begin=AsyncMock())
-    call.item.side_effect = [StreamItem(wants_request=wants_request), None]
+    call.item.side_effect = [StreamItem(wants_request=step != "next"), None]
     call.failed.return_value = None
 
     async def read():
-        return [answer.failure async for answer in answers(ask, each_of([Empty()]), call)]
+        requests = each_of([Empty()] * request_count)
+        return [answer.failure async for answer in answers(ask, requests, call, is_early=is_early)]
 
     assert [CallFailure(0, code, Outcome.UNKNOWN, message)] == asyncio.run(read())
+    assert ["open", step] == [each.args[0].partition(":")[0] for each in ask.call_args_list]
 
 
 @pytest.mark.parametrize("source", ["go/streamingcalls.go", "typescript/src/streaming-calls.ts"])

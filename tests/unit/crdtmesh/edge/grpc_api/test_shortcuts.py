@@ -18,8 +18,10 @@ from crdtmesh.edge.grpc_api.server import GrpcServer, Service
 from crdtmesh.edge.grpc_api.shortcuts import KEY_VALID_S
 from crdtmesh.edge.http_api.api import HttpApi
 from crdtmesh.edge.http_api.server import HttpServer
+from crdtmesh.sdk.errors import ConnectionLost
 from crdtmesh.sdk.transport.resuming import Resumed
 from crdtmesh.sdk.transport.shortcut import open_stream
+from crdtmesh.sdk.transport.unary import call_error
 from crdtmesh.wire.framed import SHORTCUT_METADATA
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2 as pb
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2_grpc, shortcuts_pb2, shortcuts_pb2_grpc
@@ -186,6 +188,20 @@ async def test_stream_is_opened_again_if_its_key_has_expired(channel: Any) -> No
 
     with contextlib.closing(Resumed(open_call, "stream")) as replies:
         assert [1] == (await anext(replies)).id
+
+
+@pytest.mark.parametrize(
+    "method", [each.name for each in pb.DESCRIPTOR.services_by_name["Actors"].methods if each.client_streaming]
+)
+async def test_expired_key_ends_a_client_stream_as_a_lost_connection(served: Served, channel: Any, method: str) -> None:
+    def call_late(metadata: Any) -> Any:
+        served.server._shortcuts.forget(dict(metadata)[SHORTCUT_METADATA])
+        return getattr(actors_pb2_grpc.ActorsStub(channel), method)(metadata=metadata)
+
+    stream = await open_stream(channel, call_late, bytes)
+    with pytest.raises(grpc.aio.AioRpcError, match="another one") as raised:
+        await stream.read()
+    assert isinstance(call_error(raised.value), ConnectionLost)
 
 
 async def test_node_falls_back_to_grpc_if_it_cannot_create_the_socket() -> None:

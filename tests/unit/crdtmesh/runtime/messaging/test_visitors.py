@@ -66,18 +66,26 @@ async def test_many_readers_share_announcements_when_they_come_and_go(cluster):
 
 @pytest.mark.slow
 @simulated(system, seeds=1)
-async def test_burst_of_different_topics_is_announced_in_batches(cluster):
+async def test_burst_of_different_topics_is_announced_in_batches_when_they_come_and_go(cluster):
     client, topics = cluster.client("n1"), [f"user-{number}" for number in range(400)]
     await client.invoke(SYSTEM, "first", "check", parent="device")
+    streams = [client.subscribe(SYSTEM, topic) for topic in topics]
     firsts = []
     with patch.object(Announcer, "announce", autospec=True, side_effect=Announcer.announce) as announce:
-        for topic in topics:
-            firsts.append(asyncio.ensure_future(anext(client.subscribe(SYSTEM, topic))))
+        for stream in streams:
+            firsts.append(asyncio.ensure_future(anext(stream)))
             await asyncio.sleep(0.001)
         await asyncio.sleep(0.1)
     await asyncio.gather(*(cluster.client("n2").publish(SYSTEM, each, each) for each in topics))
     assert topics == [message.value for message in await asyncio.gather(*firsts)]
     assert announce.call_count < 300
+
+    with patch.object(Announcer, "announce", autospec=True, side_effect=Announcer.announce) as announce:
+        for stream in streams:
+            await stream.aclose()
+            await asyncio.sleep(0.001)
+        await asyncio.sleep(0.1)
+    assert 0 < announce.call_count < 300
 
 
 @pytest.mark.slow
