@@ -97,6 +97,7 @@ class _TrackedObjects(_Objects):
         self._tracked: dict[str, LoadedState] = {}
         self._first_reads: dict[int, _FirstRead] = {}  # by identity; includes objects that this turn has written
         self._arrivals: dict[str, _FirstRead | None] = {}  # by key: its object's first read before it was put there
+        self._replaced: set[str] = set()  # the keys whose object has replaced one that this turn has read
 
     @property
     def pending(self) -> list[Operation]:
@@ -115,6 +116,7 @@ class _TrackedObjects(_Objects):
         self._tracked.clear()
         self._first_reads.clear()
         self._arrivals.clear()
+        self._replaced.clear()
 
     def _read(self, key: str, stored: Any) -> Any:
         if key not in self._tracked:
@@ -133,7 +135,9 @@ class _TrackedObjects(_Objects):
             return None
         successor = self._current(first.key)
         if successor is None:
-            return first.loaded
+            removed = self._tracked.get(first.key)
+            was_shared = key in self._replaced and removed is not None and removed.value is first.loaded.value
+            return None if was_shared else first.loaded
         if successor.value is first.loaded.value:
             return None
         has_inherited = successor.unknown is first.loaded.unknown and self._arrivals.get(first.key) is None
@@ -148,6 +152,10 @@ class _TrackedObjects(_Objects):
         replaced = None if current is None else self._before_move(key) or current
         if current is None or current.value is not value:
             self._arrivals[key] = self._first_reads.get(id(value))
+            if current is None:
+                self._replaced.discard(key)
+            else:
+                self._replaced.add(key)
         before = self._origin(value, self._before_move(key) or replaced)
         unknown = UnknownFields() if before is None else before.unknown
         self._store(key, self._as_map(value, unknown))

@@ -161,6 +161,14 @@ def reset_all_and_pop(state):
     state.pop("a")
 
 
+def reset_each_and_pop(state):
+    empty = Offer()
+    for key in "ab":
+        if state.value[key] != empty:
+            state[key] = empty
+    state.pop("a")
+
+
 def reset_all(state):
     empty = Offer()
     for key in "ab":
@@ -182,6 +190,7 @@ def reset_all(state):
         (reset_all, {"a": {**GREEN, "tags": ()}, "b": {**WHITE, "tags": ()}}),
         (swap_copies_and_copy, {"a": WHITE, "b": GREEN}),
         (reset_all_and_pop, {"b": {**WHITE, "tags": ()}}),
+        (reset_each_and_pop, {"b": {**WHITE, "tags": ()}}),
     ],
     ids=[
         "renamed",
@@ -192,6 +201,7 @@ def reset_all(state):
         "reset to one object",
         "swapped and copied",
         "reset and popped",
+        "reset, read again and popped",
     ],
 )
 async def test_unknown_fields_move_with_their_object(handler, expected):
