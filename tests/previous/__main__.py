@@ -34,6 +34,7 @@ PARTS = {
 # These compare generated code with the release's own protocol files.
 NOT_OF_BEHAVIOUR = tuple(f"tests/sdks/test_{each}.py::test_the_generated_code_is_fresh" for each in LANGUAGES)
 ORDINARY_PROGRAMS = "tests/previous"
+TEMPORARY = "t"
 PLUGINS = ("moved_names", "corrected_tests", "earlier_threads")
 PLANTED_PATHS = ("tests/unit/crdtmesh/testing/test_actors.py",)
 
@@ -64,6 +65,9 @@ def unpack(folder: Path) -> None:
     for package in PACKAGES:
         (folder / package).symlink_to(ROOT / package)
     _replace_sdks(folder)
+    (folder / ".venv").symlink_to(sys.prefix)  # a test starts the checkout's own Python
+    with (folder / ".gitignore").open("a") as ignored:
+        ignored.write(f"/{TEMPORARY}/\n")  # otherwise a source archive would include the other tests' files
     # A test installs from the checkout's git URL, and must get today's product too. The clone borrows its objects.
     subprocess.run(["git", "clone", "--quiet", "--bare", "--shared", str(ROOT), str(folder / ".git")], check=True)
     # `go build` runs `git status`, which fails in a bare repository.
@@ -94,7 +98,7 @@ def outcomes(folder: Path, arguments: list[str]) -> dict[Test, str]:
     options += [f"--deselect={test}" for test in NOT_OF_BEHAVIOUR]
     # These tests turn warnings into errors. A program that gets these warnings keeps running, so they must too.
     options += ["-W", "default::crdtmesh.sdk.StateWarning", "-W", "default::crdtmesh.testing.SimulationWarning"]
-    command = [sys.executable, "-m", "pytest", *options, f"--junitxml={report}", f"--basetemp={folder / 't'}"]
+    command = [sys.executable, "-m", "pytest", *options, f"--junitxml={report}", f"--basetemp={folder / TEMPORARY}"]
     environment = {**os.environ, "PYTHONPATH": str(folder)}
     environment.pop("PYTHONDONTWRITEBYTECODE", None)
     with log.open("w") as output:
