@@ -46,7 +46,8 @@ async def start_until_killed(starting):
 
 
 def is_fetching(node):
-    return any(node.log_path.parent.glob(f"{node.name}/**/awaits_state"))
+    """Whether a node has recorded the server as a source. Its first link may be to the other new node."""
+    return any('"server"' in file.read_text() for file in node.log_path.parent.glob(f"{node.name}/**/awaits_state"))
 
 
 @pytest.mark.long
