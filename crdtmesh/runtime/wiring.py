@@ -273,6 +273,7 @@ class Parts:
                 Need.PLACE: (self.router.place_one_again,),
                 Need.LATER: (self.calls.delay,),
                 Need.SUBMIT: (self.submissions.submit,),
+                Need.HOLD: (self.scheduler.dispatcher.uncommitted.add,),
                 Need.COMMAND: (self.commands.take,),
                 Need.RIGHTS: (self.router.await_rights,),
                 Need.CONFIRM: (self.workflows.confirm,),

@@ -11,7 +11,7 @@ The module is long because starting, recalling and ending a task all maintain th
 """
 
 from collections import Counter, deque
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Hashable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from functools import partial
 from typing import Final, NamedTuple
@@ -45,6 +45,7 @@ from crdtmesh.runtime.durable.remote_pauses import RemotePauses
 from crdtmesh.runtime.durable.retry import MS_NS, Defaults, Retry, decide, is_transient, reason_of, waits_for_remote
 from crdtmesh.runtime.durable.site_calls import SiteCalls
 from crdtmesh.runtime.durable.task import RAISED_NOTE, ScheduledCall, Source, TaskList
+from crdtmesh.runtime.durable.uncommitted import UncommittedTasks
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.liveness.liveness import Liveness
 from crdtmesh.runtime.messages import CallExtra, CallFailure, TaskGuard
@@ -165,6 +166,7 @@ class Dispatcher:
     Attributes:
         attempts: the tasks that have failed here and are still stored.
         loads: limits how many actors load their state for a task at once.
+        uncommitted: the tasks whose turns are not on disk yet.
         is_paused: no task starts, because the queue may lack older calls that a shard transfer has brought.
     """
 
@@ -199,6 +201,7 @@ class Dispatcher:
         liveness.listeners.append(self._parking.wake_all)
         self.attempts = Attempts()
         self.loads = LoadWindow()
+        self.uncommitted = UncommittedTasks(kernel.replica)
         self.is_paused = False
         self._per_actor_max = min(IN_FLIGHT_PER_ACTOR_MAX, kernel.options.mailbox_max)
         # Slow remote systems can hold at most half of the tasks in flight.
@@ -281,6 +284,15 @@ class Dispatcher:
         self.attempts.hurry(self._kernel.now_ns)
         self._create_site_id()
         self._parking.wake_all()
+
+    def commit_ended(self, ticket: Hashable) -> None:
+        """Starts the tasks that have waited for a commit. After a failure, they wait until the node can write."""
+        released = self.uncommitted.release(ticket)
+        for held in released:
+            self._put_back(held.task_list, held.task)
+        if released and not self._router.is_draining:
+            self._has_news = True
+            self._serve_ready()  # at once, so that the turn's route and plain effects do not overtake them
 
     def lease_changed(self) -> None:
         """Rechecks which tasks may run, after this node gained or lost its majority, or has caught up with peers."""
@@ -480,6 +492,8 @@ class Dispatcher:
             # the attempt ends.
             if run.task.removal != running.task.removal:
                 running.copy = run.task
+            return
+        if self.uncommitted.hold(run.task_list, run.task):
             return
         withheld_ns = self._withheld.get(id_of(key), 0) if self._withheld else 0
         failures = self.attempts.find(key)

@@ -339,7 +339,8 @@ class Scheduler:
         self._arm()
 
     def answered(self, ticket: Hashable, *, is_confirmed: bool) -> None:
-        """Handles the outcome of waiting for a majority to store completed tasks' removal. Ignores other tickets."""
+        """Handles the outcome of a wait for the storage of new tasks, or of their removal. Ignores other tickets."""
+        self._dispatcher.commit_ended(ticket)
         self._completions.answered(ticket, is_confirmed=is_confirmed)
         self._sites.answered(ticket, is_confirmed=is_confirmed)
 

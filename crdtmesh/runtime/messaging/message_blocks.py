@@ -160,6 +160,11 @@ def began_at(block: EntryKey) -> int:
         return 0
 
 
+def message_name(call_name: str) -> bytes:
+    """Returns the operation id of the message that an outbox call with this name stores."""
+    return bytes.fromhex(call_name.replace("-", ""))
+
+
 def message_key(block: EntryKey, name: bytes) -> EntryKey:
     """Returns a key for one message: the key of the entry that stores it (`block`), plus its operation id."""
     return block._replace(key=f"{block.key}{_SEPARATOR}{name.hex()}")

@@ -43,6 +43,8 @@ class Need(enum.Enum):
     """Store a delayed call until it is due. Takes its `Turn`."""
     SUBMIT = enum.auto()
     """Store a job: a durable call whose result is stored too. Takes the `Turn` that submits it."""
+    HOLD = enum.auto()
+    """Keep a turn's durable calls from starting until its write is on disk. Takes an `OutboxWrite`."""
     COMMAND = enum.auto()
     """Execute a turn that is a command between nodes (`node_commands`), not a call of an action."""
     CONFIRM = enum.auto()

@@ -127,6 +127,13 @@ class DurableCall(NamedTuple):
         return outbox_call_key(state, self.place), [Operation("set", (self.call,))]
 
 
+class OutboxWrite(NamedTuple):
+    """The durable calls that a turn has stored in entries of their own, beside the entry `state`."""
+
+    state: EntryKey
+    calls: tuple[DurableCall, ...]
+
+
 def place_of(at_ms: int, name: str) -> str:
     """Returns the name of the entry that stores a durable call: its due time in hex, then its operation id."""
     return f"{at_ms:016x}\x1f{name}"

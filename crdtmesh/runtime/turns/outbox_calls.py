@@ -41,6 +41,7 @@ from crdtmesh.runtime.state.durable_calls import (
     CANCEL_COMMAND,
     NO_DELAY_MARK,
     DurableCall,
+    OutboxWrite,
     call_name,
     companion_parts,
     is_named,
@@ -192,6 +193,11 @@ class OutboxCalls:
             others.append((operation_ids.ids_key(anchor), hold))
         replica.apply(Update(key, operations, companions=others), wall_ms=self._kernel.wall_ms)
         turn.has_written = True
+        self.hold_until_commit(turn, anchor)
+
+    def hold_until_commit(self, turn: Turn, state: EntryKey) -> None:
+        """Keeps the outbox calls that a turn has just stored beside `state` from starting until they are on disk."""
+        self._kernel.delegate(Need.HOLD, OutboxWrite(state, turn.outbox_calls), self._kernel.now_ns)
 
     def refusal(self, turn: Turn, workflow: Workflow) -> tuple[ErrorCode, str] | None:
         """Returns why the durable calls, jobs or message that a turn requests cannot be stored, or None if they can."""

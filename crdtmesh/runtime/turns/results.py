@@ -124,9 +124,13 @@ class Results:
         recent = self._replica.recent
         recent.cause = cause_of(turn)
         try:
-            return self._apply(activation, turn, operations, wall_ms)
+            is_applied = self._apply(activation, turn, operations, wall_ms)
         finally:
             recent.cause = None
+        if is_applied and turn.outbox_calls and not activation.claim.has_ballot:
+            assert activation.key is not None
+            self.outbox.hold_until_commit(turn, activation.key)
+        return is_applied
 
     def _apply(self, activation: Activation, turn: Turn, operations: Operations, wall_ms: int) -> bool:
         key = activation.key

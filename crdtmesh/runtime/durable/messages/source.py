@@ -37,6 +37,7 @@ from crdtmesh.runtime.messaging.message_blocks import (
     group_of,
     head_of,
     message_key,
+    message_name,
     packed_trace,
     time_ms,
 )
@@ -146,9 +147,7 @@ class DurableMessages:
             self._kernel.delegate(Need.EXPEDITE, group.actor, self._kernel.now_ns)
             name = call_name(turn, -1, group.actor, group.action, payload)
             place = self._blocks.next_place(wall_ms=now_ms)
-            message = Message(
-                place, bytes.fromhex(name.replace("-", "")), type_url, payload, publisher, answers, packed
-            )
+            message = Message(place, message_name(name), type_url, payload, publisher, answers, packed)
             yield DurableCall(0, name, [self._blocks.block(group, message, shard).key, message.to_plain()])
 
     # --- changes
