@@ -304,7 +304,7 @@ class Updates:
             for index, (key, known) in enumerate(zip(keys, found, strict=True)):
                 has_expired = known is not None and known.is_hidden
                 if has_expired and not update.is_linearizable:
-                    self._end_expired(key, is_in_turn=update.view is not None)
+                    self._end_expired(key, is_in_turn=update.view is not None, is_replaced=_replaces(updates[index]))
                 if index < named:
                     _, operations = updates[index]
                     ttl_ms = INSIDE_MS if key in update.inside else self._ttl_of(update, key, operations, wall_ms)
@@ -337,14 +337,14 @@ class Updates:
         expiry_writes = [self._expiry_write(shard, key, ttl_ms, made) for key, ttl_ms in ttls]
         return [*parts, *((expiry_entry, [write]) for expiry_entry, write in expiry_writes)]
 
-    def _end_expired(self, key: EntryKey, *, is_in_turn: bool = False) -> None:
+    def _end_expired(self, key: EntryKey, *, is_in_turn: bool = False, is_replaced: bool = False) -> None:
         """Removes a hidden entry before it is used, unless it is the state of an instance that may still be in use.
 
         A turn that writes a hidden state began before it expired, and its changes build on it.
         """
         if self._lifetimes.of(key) is not None and (is_in_turn or self._lifetimes.may_be_in_use(key)):
             self._expiry.unhide(key)
-        elif self.remove_expired(key):
+        elif self.remove_expired(key) and not is_replaced:
             self._lifetimes.restarted(key)
 
     def awaits_relay(self, key: EntryKey) -> bool:
@@ -568,3 +568,9 @@ def _touched(changes: Iterable[Change], entry: Entry) -> Touched:
         if changed is entry:
             return touched
     return ()
+
+
+def _replaces(part: Part) -> bool:
+    """Whether an update replaces all that this node has of an entry, so that emptying it first loses nothing."""
+    key, operations = part
+    return key.type_name in ("LWWRegister", "MVRegister") and any(each.name == "set" for each in operations)

@@ -49,3 +49,18 @@ def test_status_warns_only_at_the_node_whose_slow_clock_could_lose_a_spawn():
             assert (name == "n1") == any("clock is 40 s behind" in text for text in warnings)
 
     simulate(test)
+
+
+def test_status_does_not_warn_of_an_expired_register_that_is_set_again():
+    async def test(cluster):
+        client = cluster.client("n1")
+        session = client.register("shop", "session", ttl=8)
+        await session.set("old")
+        cluster.partition("n1")
+        await cluster.advance(9)
+        await session.set("new")
+
+        assert "new" == await session.get()
+        assert not any("were emptied" in text for text in (await client.status()).warnings)
+
+    simulate(test)
