@@ -13,9 +13,12 @@ from crdtmesh.trial.local_node import StartError
 from examples.shop.actors import Ledger, Sale, Stock
 from tests.e2e.cli import eventually
 from tests.e2e.watch import status
+from tests.waits import HANG_S
 
 ACTORS = ("--actors", "examples.shop.actors:system")
 OLD_ENTRIES = 600
+# The sales saturate two cores, and the transfer yields to them. It takes 30 s alone, and minutes on a busy machine.
+TRANSFER_S = 3 * HANG_S
 
 
 class Tills:
@@ -85,7 +88,7 @@ async def test_books_agree_with_the_tills_after_a_power_cut_during_the_transfer(
         async def has_grown():
             return (await status(server)).majority.may_be_away and len(tills.acknowledged) > sold + 50
 
-        assert await eventually(has_grown, timeout_s=90)
+        assert await eventually(has_grown, timeout_s=TRANSFER_S)
         for task in selling:
             task.cancel()
 
@@ -97,4 +100,4 @@ async def test_books_agree_with_the_tills_after_a_power_cut_during_the_transfer(
             booked = sum(each.orders for each in (books.today, *books.reports.values()))
             return tills.acknowledged <= orders <= tills.possible and len(orders) == booked
 
-        assert await eventually(are_all_booked, timeout_s=90)
+        assert await eventually(are_all_booked)
