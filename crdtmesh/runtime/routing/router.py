@@ -6,6 +6,8 @@ definition changes, the call is placed again. A dispatched call is placed again 
 running it, because that peer has no host for the actor or is shutting down.
 
 `validation` fails invalid calls, and `cancellation` ends calls that have timed out or were cancelled.
+
+The module is long because admission, placement and placing again call each other for calls and for direct updates.
 """
 
 from collections.abc import Iterable, Sequence
