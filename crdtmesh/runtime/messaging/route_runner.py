@@ -170,7 +170,7 @@ class RouteRunner:
             return
         self._end(failure.id, self._final_status(route, failure))
         if route.is_stored and failure.outcome is Outcome.NOT_APPLIED and not route.call.doubt_ms:
-            self._pending.not_applied(route.turn)
+            self._pending.not_applied(route.turn, route.attempt)
         code = failure.code
         if _ROUTE_FAILED not in failure.message:  # in a chain, only the last actor that ran is named
             failure = failure._replace(message=f"actor {route.turn.actor}{_ROUTE_FAILED}{failure.message}")

@@ -77,7 +77,7 @@ class _Record(NamedTuple):
         name, parent, action: the target, in the system of the first actor.
         node: the node that got the first attempt; empty if that is not known.
         is_pipe: the argument is the stored result. A forward takes the argument of the retry.
-        first_ms: the time of the first attempt, on the clock by which operation ids expire.
+        first_ms: the time of the first attempt, on the clock by which operation ids expire; 0 if no node has got it.
         until_ms: the end of the deduplication window of the earliest attempt whose outcome is unknown; 0 for none.
         type_url, payload: a pipe's result. The payload is None if it was too large for the record (`piped_results`).
     """
@@ -224,9 +224,27 @@ class PendingRoutes:
         state = StateKind.NONE if offer.kind is Kind.POOLED else offer.state
         if state is StateKind.OPAQUE:
             return call
+        if state is StateKind.MERGED and not record.first_ms:
+            return self._first_delivery(turn, call, record)
         if state is StateKind.MERGED and record.node:
             return call._replace(node=record.node)
         return _failure(turn, ErrorCode.INVALID_REQUEST, f"{actor} might then run {record.action[:64]!r} twice")
+
+    def _first_delivery(self, turn: Turn, call: RouteCall, record: _Record) -> RouteCall:
+        """Returns the repetition of a route to a CRDT actor, of which no node has got an attempt.
+
+        Only the node that the record names may choose another, because any other node's copy may be stale.
+        """
+        wall_ms = self._kernel.wall_ms
+        may_choose = record.node == self._kernel.placement.node
+        attempted = record._replace(
+            node=self._expected_node(call.actor) if may_choose else record.node,
+            first_ms=self._replica.ids_now_ms(wall_ms),
+            until_ms=self._replica.ids_until_ms(wall_ms),
+        )
+        turn.answer = _encoded(attempted)  # as in a first attempt, for `failed` and `not_applied`
+        self._replace(turn, turn.answer)
+        return call._replace(node="" if may_choose else record.node, doubt_ms=0)
 
     def has_state(self, target: ActorAddress) -> bool:
         """Whether the target of a route is known to have a state."""
@@ -257,15 +275,20 @@ class PendingRoutes:
     def failed(self, turn: Turn, attempt: Turn) -> None:
         """Corrects the record of a turn's route if its first attempt went to another node than expected."""
         record = _record_in(turn.answer)
-        if record is not None and (attempt.peer is not None or attempt.activation is not None):
+        if record is not None and _has_reached_node(attempt):
             node = self._kernel.placement.node if attempt.peer is None else attempt.peer.name
             if node != record.node:
                 self._replace(turn, _encoded(record._replace(node=node)))
 
-    def not_applied(self, turn: Turn) -> None:
+    def not_applied(self, turn: Turn, attempt: Turn | None) -> None:
         """Records that no attempt of a route was applied, so that a retry may repeat it however long it waits."""
-        if (record := _record_in(self._stored(turn))) is not None:
-            self._replace(turn, _encoded(record._replace(until_ms=0)))
+        record = _record_in(self._stored(turn))
+        if record is None:
+            return
+        is_first = turn.answer.type_url == PENDING_ROUTE
+        if is_first and not (is_of_task(turn) or _has_reached_node(attempt)):
+            record = record._replace(node=record.node or self._kernel.placement.node, first_ms=0)
+        self._replace(turn, _encoded(record._replace(until_ms=0)))
 
     def _piped_result(self, turn: Turn, record: _Record, kept: RouteCall | None) -> bytes | None:
         if record.payload is not None:
@@ -348,6 +371,10 @@ def is_of_task(turn: Turn) -> bool:
 def is_stateful(turn: Turn) -> bool:
     """Whether a turn's actor has a state, with which its route can be stored."""
     return turn.activation is not None and turn.activation.key is not None
+
+
+def _has_reached_node(attempt: Turn | None) -> bool:
+    return attempt is not None and (attempt.peer is not None or attempt.activation is not None)
 
 
 def _key_of(turn: Turn) -> EntryKey:

@@ -146,6 +146,47 @@ def test_clients_route_to_a_crdt_is_repeated_only_at_its_first_node(node):
     assert [] == local.take()
 
 
+@pytest.mark.parametrize("first", [DESK, LIST])
+@pytest.mark.parametrize("early_retries", [0, 2])
+def test_route_that_found_no_host_of_a_crdt_stays_with_the_first_node_that_gets_it(node, first, early_retries):
+    host = node.connect(*FIRST_ACTORS)
+    node.call(first, "echo", extra=ONCE)
+    pipe(host, STOCK)
+    for _ in range(early_retries):
+        assert Outcome.UNKNOWN is node.failure(node.call(first, "echo", extra=ONCE)).outcome
+    peer = Node("b")
+    remote = peer.connect(*TARGETS)
+    link(node, peer)
+    node.call(first, "echo", extra=ONCE)
+    deliver(node, peer)
+    fail(remote)
+    deliver(node, peer)
+
+    local = node.connect(*TARGETS)
+    retry = node.call(first, "echo", extra=ONCE)
+    deliver(node, peer)
+    assert STOCK == succeed(remote).actor
+    deliver(node, peer)
+    assert b"booked" == node.reply(retry).payload
+    assert [] == local.take()
+
+
+def test_route_that_a_local_crdt_has_got_is_not_repeated_at_a_peer(node):
+    host, local = node.connect(*FIRST_ACTORS), node.connect(*TARGETS)
+    node.call(LIST, "echo", extra=ONCE)
+    pipe(host, STOCK)
+    fail(local)
+    node.lose(local)
+    peer = Node("b")
+    remote = peer.connect(*TARGETS)
+    link(node, peer)
+    for _ in range(2):
+        retry = node.call(LIST, "echo", extra=ONCE)
+        deliver(node, peer)
+        assert Outcome.UNKNOWN is node.failure(retry).outcome
+    assert [] == remote.take()
+
+
 def test_missing_record_is_not_taken_for_a_success(node, host):
     node.call(DESK, "echo", extra=ONCE)
     pipe(host, VAULT)
