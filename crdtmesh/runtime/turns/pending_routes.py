@@ -69,6 +69,9 @@ FORCE_ADVICE: Final = "; crdtmesh calls retry --force runs it anyway"
 
 _SUCCEEDED: Final = Answer(STATE_REPEATED)
 
+# The `first_ms` of a route that no node has got. It is not 0, because the clock of operation ids can read 0.
+_UNDELIVERED: Final = -1
+
 
 class _Record(NamedTuple):
     """A pending route as it is stored.
@@ -77,7 +80,7 @@ class _Record(NamedTuple):
         name, parent, action: the target, in the system of the first actor.
         node: the node that got the first attempt; empty if that is not known.
         is_pipe: the argument is the stored result. A forward takes the argument of the retry.
-        first_ms: the time of the first attempt, on the clock by which operation ids expire; 0 if no node has got it.
+        first_ms: the time of the first attempt, on the clock by which operation ids expire, or `_UNDELIVERED`.
         until_ms: the end of the deduplication window of the earliest attempt whose outcome is unknown; 0 for none.
         type_url, payload: a pipe's result. The payload is None if it was too large for the record (`piped_results`).
     """
@@ -196,6 +199,8 @@ class PendingRoutes:
         if record is None:  # not final, because the record or the task's removal may still arrive
             advice = FORCE_ADVICE if is_of_task(turn) else ""
             return _failure(turn, ErrorCode.TIMEOUT, f"its record has expired, or has not reached this node{advice}")
+        if record.first_ms == _UNDELIVERED:
+            record = self._delivered_sibling(turn, answer) or record
         actor = ActorAddress(turn.actor.system, record.name, record.parent)
         call = RouteCall(actor, record.action, turn.argument_type, turn.argument, route_id(turn))
         if record.is_pipe:
@@ -215,6 +220,15 @@ class PendingRoutes:
             self._replace(turn, _encoded(record._replace(until_ms=until_ms)))
         return call._replace(first_ms=record.first_ms) if is_of_task(turn) else self._at_most_once(turn, call, record)
 
+    def _delivered_sibling(self, turn: Turn, answer: Answer) -> _Record | None:
+        """Returns a concurrent version of a record that says that a node has got the route, if there is one."""
+        ids = self._replica.read(ids_key(_key_of(turn)))
+        for sibling in operation_ids.answers_to(ids, turn.operation_id, 0, self._replica.jobs_ms()):
+            record = _record_in(sibling)
+            if record is not None and record.first_ms != _UNDELIVERED and sibling.stamp == answer.stamp:
+                return record
+        return None
+
     def _at_most_once(self, turn: Turn, call: RouteCall, record: _Record) -> RouteCall | CallFailure:
         """Returns the repetition of a route that is not a task's, if its target would recognise a duplicate."""
         actor = call.actor
@@ -224,7 +238,7 @@ class PendingRoutes:
         state = StateKind.NONE if offer.kind is Kind.POOLED else offer.state
         if state is StateKind.OPAQUE:
             return call
-        if state is StateKind.MERGED and not record.first_ms:
+        if state is StateKind.MERGED and record.first_ms == _UNDELIVERED:
             return self._first_delivery(turn, call, record)
         if state is StateKind.MERGED and record.node:
             return call._replace(node=record.node)
@@ -287,7 +301,7 @@ class PendingRoutes:
             return
         is_first = turn.answer.type_url == PENDING_ROUTE
         if is_first and not (is_of_task(turn) or _has_reached_node(attempt)):
-            record = record._replace(node=record.node or self._kernel.placement.node, first_ms=0)
+            record = record._replace(node=record.node or self._kernel.placement.node, first_ms=_UNDELIVERED)
         self._replace(turn, _encoded(record._replace(until_ms=0)))
 
     def _piped_result(self, turn: Turn, record: _Record, kept: RouteCall | None) -> bytes | None:

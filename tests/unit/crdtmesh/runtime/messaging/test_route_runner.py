@@ -40,6 +40,7 @@ from tests.unit.crdtmesh.runtime.mesh import (
     deliver,
     link,
     raised,
+    unlink,
 )
 
 DESK = ActorAddress(SYSTEM, "desk")
@@ -168,6 +169,29 @@ def test_route_that_found_no_host_of_a_crdt_stays_with_the_first_node_that_gets_
     assert STOCK == succeed(remote).actor
     deliver(node, peer)
     assert b"booked" == node.reply(retry).payload
+    assert [] == local.take()
+
+
+@pytest.mark.parametrize("names", ["abc", "cba"])
+def test_retry_with_a_stale_record_does_not_free_a_route_from_the_node_that_got_it(names):
+    node, stale, target = map(Node, names)
+    host = node.connect(*FIRST_ACTORS)
+    stale.connect(*FIRST_ACTORS)
+    link(node, stale)
+    node.call(LIST, "echo", extra=ONCE)
+    pipe(host, STOCK)
+    deliver(node, stale)
+    stale.call(LIST, "echo", extra=ONCE)
+    remote = target.connect(*TARGETS)
+    link(node, target)
+    node.call(LIST, "echo", extra=ONCE)
+    deliver(node, target)
+    assert [STOCK] == [turn.actor for turn in remote.take()]
+
+    unlink(node, target)
+    deliver(node, stale)
+    local = node.connect(*TARGETS)
+    node.call(LIST, "echo", extra=ONCE)
     assert [] == local.take()
 
 
