@@ -85,6 +85,7 @@ class RouteCall(NamedTuple):
         node: the node that must run it; empty for any.
         doubt_ms: since when the target may have applied an earlier attempt, in Unix milliseconds; 0 if it has not.
         first_ms: the time as of which the target looks up the id, if a task repeats the route; otherwise 0.
+        is_first: no node has got an earlier attempt, so this repetition chooses the node.
     """
 
     actor: ActorAddress
@@ -95,6 +96,7 @@ class RouteCall(NamedTuple):
     node: str = ""
     doubt_ms: int = 0
     first_ms: int = 0
+    is_first: bool = False
 
 
 class Workflow(NamedTuple):

@@ -31,7 +31,7 @@ from crdtmesh.runtime.turns.piped_results import PIPED_BYTES_MAX
 from crdtmesh.runtime.turns.replays import nested_route, replayed
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.waiting_routes import Wait, as_waiting, is_unreadable, wait_in
-from crdtmesh.runtime.workflow import REPEAT_ROUTE, Route, RouteCall
+from crdtmesh.runtime.workflow import REPEAT_ROUTE, Route, RouteCall, RouteKind, Workflow
 
 HOPS_MAX: Final = 32
 """The longest chain of actors that pass a call on (by pipe or forward). A cycle would otherwise run until timeout."""
@@ -101,8 +101,17 @@ class RouteRunner:
             self._replies.reply(turn, *replayed(turn, self._pending.result_of(turn)))
         elif isinstance(call, CallFailure):
             self._replies.fail_with(turn, call)
+        elif call.is_first:
+            self._start_after_commit(turn, call)
         else:
             self._call(turn, call, now_ns, is_stored=is_stateful(turn))
+
+    def _start_after_commit(self, turn: Turn, call: RouteCall) -> None:
+        """Starts a route once its record is on disk, so that a retry after a crash cannot choose another node."""
+        route = Route(RouteKind.PIPE, call.actor.name, call.action, templates=(), parent=call.actor.parent)
+        turn.workflow = Workflow((), None, route)
+        turn.run, turn.read_check_ns, turn.to_confirm = None, 0, ()  # a local commit confirms no ballot
+        self._replies.hold(turn, call.type_url, call.payload)
 
     def _unstarted_attempt(self, retry: Turn) -> Turn | None:
         """Returns the attempt that has yet to start a retry's route, as after a double click.

@@ -258,7 +258,7 @@ class PendingRoutes:
         )
         turn.answer = _encoded(attempted)  # as in a first attempt, for `failed` and `not_applied`
         self._replace(turn, turn.answer)
-        return call._replace(node="" if may_choose else record.node, doubt_ms=0)
+        return call._replace(node=attempted.node, doubt_ms=0, is_first=may_choose)
 
     def has_state(self, target: ActorAddress) -> bool:
         """Whether the target of a route is known to have a state."""

@@ -195,6 +195,29 @@ def test_retry_with_a_stale_record_does_not_free_a_route_from_the_node_that_got_
     assert [] == local.take()
 
 
+@pytest.mark.parametrize("first", [DESK, LIST])
+def test_retries_send_a_route_once_its_new_node_is_on_disk(node, first):
+    host = node.connect(*FIRST_ACTORS)
+    node.call(first, "echo", extra=ONCE)
+    pipe(host, STOCK)
+    peer = Node("b")
+    remote = peer.connect(*TARGETS)
+    link(node, peer)
+    deliver(node, peer)
+    node.is_disk_held = True
+    retries = [node.call(first, "echo", extra=ONCE) for _ in range(2)]
+    deliver(node, peer)
+    assert [] == remote.take()
+
+    node.is_disk_held = False
+    node.sync()
+    deliver(node, peer)
+    assert b"piped" == succeed(remote).payload
+    deliver(node, peer)
+    assert [b"booked", b"booked"] == [node.reply(retry).payload for retry in retries]
+    assert [] == remote.take()
+
+
 def test_route_that_a_local_crdt_has_got_is_not_repeated_at_a_peer(node):
     host, local = node.connect(*FIRST_ACTORS), node.connect(*TARGETS)
     node.call(LIST, "echo", extra=ONCE)
