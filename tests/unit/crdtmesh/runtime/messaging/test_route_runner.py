@@ -206,6 +206,7 @@ def test_retries_send_a_route_once_its_new_node_is_on_disk(node, first):
     deliver(node, peer)
     node.is_disk_held = True
     retries = [node.call(first, "echo", extra=ONCE) for _ in range(2)]
+    node.sync()  # commits the retries' turns, after which the record changes
     deliver(node, peer)
     assert [] == remote.take()
 
