@@ -12,6 +12,16 @@ def test_join_keeps_its_guarantees(story) -> None:
     assert [] == story(1)
 
 
+def test_new_node_routes_calls_long_before_the_transfer_brings_the_announcements() -> None:
+    with open_join(1, 60) as story:
+        story.begin("n1")
+        story.start("n2")
+        story.run.advance(3)
+        story.callers = ["n2"]
+        story.wait_for(lambda: story.share("n2") > 0.08, "n2 gets no orders")
+        assert [] == story.violations
+
+
 def test_dead_source_can_be_removed_without_force() -> None:
     assert [] == only_source_dies(2)
 

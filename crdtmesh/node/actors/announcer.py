@@ -90,6 +90,7 @@ class Announcer:
         if key == NON_VOTERS_KEY or (key.system == MESH_SYSTEM and key.key.startswith(VOTERS_PREFIX)):
             self._update_gates()
         if is_entry_key(key):
+            topics = self.announcements.topics() if self._answers(key.key) else None
             has_same_actors = self._read(key)
             if has_same_actors and not self._engine.runtime.has_host_changes:
                 self._engine.runtime.remote_topics_changed(self.announcements.topics())
@@ -98,6 +99,21 @@ class Announcer:
                 self._refresh()
             if key.key == self._node:
                 self._contradict()
+            elif has_same_actors and topics is not None and topics == self.announcements.topics():
+                self.announce()  # see `request_announcements`
+
+    def request_announcements(self) -> None:
+        """Asks the peers to announce again if this fetching node lacks an announcement, which it needs to route calls.
+
+        A new write is pushed at once, whereas the old one may be minutes away in the transfer. The request is an
+        unchanged repetition of this node's own announcement, which earlier releases ignore.
+        """
+        if not self.announcements.knows_all_peers():
+            self.announce()
+
+    def _answers(self, peer: str) -> bool:
+        """Whether this node answers a peer's request. Two fetching nodes would answer each other without end."""
+        return self._has_announced and not self._is_fetching and peer in self.announcements.fetching_peers()
 
     def set_fetching(self, *, is_fetching: bool) -> None:
         """Sets whether this node cedes its actors to the nodes that have caught up."""

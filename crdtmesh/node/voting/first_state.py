@@ -34,6 +34,9 @@ from crdtmesh.runtime.routing.state_wait import StateWait
 
 _POLL_S: Final = 0.1
 
+# Polls before a fetching node first asks for announcements. A short transfer brings them without a request.
+_REQUEST_POLLS_MIN: Final = 8
+
 
 class Announcer(Protocol):
     """Publishes this node's actors, and reads those of its peers."""
@@ -45,6 +48,9 @@ class Announcer(Protocol):
 
     def set_join(self, join: JoinStatus | None) -> None:
         """Sets what this node announces about its unfinished join."""
+
+    def request_announcements(self) -> None:
+        """Asks the peers to announce their actors again, if this node lacks an announcement."""
 
 
 class FirstState:
@@ -83,6 +89,7 @@ class FirstState:
         self._add_voter = add_voter
         self._held_systems: set[str] = set()
         self._begun = asyncio.Event()
+        self._fetching_polls = 0
         self._wait = StateWait.ALL if bootstrapper.awaits_state else StateWait.NONE
         if bootstrapper.awaits_state or bootstrapper.status.is_new:
             self._begin()
@@ -99,6 +106,13 @@ class FirstState:
                 await self._begun.wait()
                 self._begun.clear()
             self.update()
+            self._request_announcements()
+
+    def _request_announcements(self) -> None:
+        """Asks with doubling pauses, because a peer of an earlier release never answers."""
+        self._fetching_polls = self._fetching_polls + 1 if self.is_fetching else 0
+        if self._fetching_polls >= _REQUEST_POLLS_MIN and self._fetching_polls.bit_count() == 1:
+            self._announcer.request_announcements()
 
     def update(self) -> None:
         """Takes up the duties that need not wait any longer."""
