@@ -12,13 +12,20 @@ def test_join_keeps_its_guarantees(story) -> None:
     assert [] == story(1)
 
 
-def test_new_node_routes_calls_long_before_the_transfer_brings_the_announcements() -> None:
+@pytest.mark.parametrize("restarted", [(), ("n1", "n2")])
+def test_new_node_routes_calls_long_before_the_transfer_brings_the_announcements(restarted) -> None:
     with open_join(1, 60) as story:
         story.begin("n1")
         story.start("n2")
         story.run.advance(3)
+        for name in restarted:
+            story.cluster.crash(name, wipe=False)
+        for name in restarted:
+            story.start(name)
+            story.run.advance(3)
         story.callers = ["n2"]
-        story.wait_for(lambda: story.share("n2") > 0.08, "n2 gets no orders")
+        share = story.share("n2")
+        story.wait_for(lambda: story.share("n2") > share + 0.05, "n2 gets no orders")
         assert [] == story.violations
 
 

@@ -108,7 +108,8 @@ class Announcer:
         A new write is pushed at once, whereas the old one may be minutes away in the transfer. The request is an
         unchanged repetition of this node's own announcement, which earlier releases ignore.
         """
-        if not self.announcements.knows_all_peers():
+        peers = self._engine.replica.lease.linked_peers()
+        if any(self.announcements.join_of(peer) is None for peer in peers):  # missing, or from before a restart
             self.announce()
 
     def _answers(self, peer: str) -> bool:
