@@ -32,6 +32,8 @@ Checker = Callable[[History, Sequence[FinalState]], list[str]]
 PROMPT_NS: Final = SECOND_NS
 # How long the manual lets a decrement wait for rights.
 RIGHTS_WAIT_NS: Final = 5 * SECOND_NS
+# How long after a restart the manual lets it first wait for a majority to return the node's own rights.
+RECLAIM_WAIT_NS: Final = 5 * SECOND_NS
 
 
 def convergence(history: History, finals: Sequence[FinalState]) -> list[str]:
@@ -244,10 +246,16 @@ def progress(history: History, finals: Sequence[FinalState]) -> list[str]:
         may_need_rights = call.key.type_name == "BoundedCounter" and any(
             operation.name == "decrement" for operation in call.operations
         )
-        allowed_ns = PROMPT_NS + (RIGHTS_WAIT_NS if may_need_rights else 0)
+        allowed_ns = PROMPT_NS + (_reclaiming_ns(history, call) + RIGHTS_WAIT_NS if may_need_rights else 0)
         if took_ns > allowed_ns + history.stalled_ns(call.node, call.invoked_ns, call.completed_ns):
             failures.append(f"call {call.number} to {call.node} took {took_ns / 1e9:.1f} s: {_shown(call)}")
     return failures
+
+
+def _reclaiming_ns(history: History, call: Call) -> int:
+    """Returns how long a call may wait for its restarted node's own rights, before that node asks its peers."""
+    restarts = [start_ns for start_ns, _ in history.runs.get(call.node, [])[1:] if start_ns <= call.invoked_ns]
+    return max(0, restarts[-1] + RECLAIM_WAIT_NS - call.invoked_ns) if restarts else 0
 
 
 def nothing_queued(history: History, finals: Sequence[FinalState]) -> list[str]:

@@ -272,6 +272,18 @@ def test_only_a_decrement_of_a_bounded_counter_may_wait_for_peers_and_not_for_lo
     assert is_flagged("increment", 2)
 
 
+def test_decrement_may_first_wait_for_the_rights_of_a_node_that_has_just_restarted() -> None:
+    def is_flagged(*, after_s: int, took_s: int) -> bool:
+        slow = call(COUNTER._replace(type_name="BoundedCounter"), Operation("decrement"))
+        slow.invoked_ns = after_s * 1_000_000_000
+        slow.completed_ns = (after_s + took_s) * 1_000_000_000
+        return bool(checkers.progress(History([slow], runs={"n1": [(0, 1), (2, None)]}), []))
+
+    assert not is_flagged(after_s=1, took_s=9)
+    assert is_flagged(after_s=1, took_s=11)
+    assert is_flagged(after_s=5, took_s=7)
+
+
 def test_queues_are_empty_after_quiet_and_no_identity_is_invented() -> None:
     assert [] == checkers.nothing_queued(History(), [final({})])
     assert checkers.nothing_queued(History(), [FinalState("n1", b"", {}, {}, queued_bytes=1)])
