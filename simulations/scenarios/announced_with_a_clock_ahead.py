@@ -15,13 +15,13 @@ HOUR_MS = 3_600_000
 
 def run() -> list[str]:
     """Runs the scenario and returns its violations."""
-    with contextlib.closing(Run(RunPlan(seed=1, nodes=3, faulty_ns=0))) as mesh:
+    with contextlib.closing(Run(RunPlan(seed=1, nodes=5, faulty_ns=0))) as mesh:
         return _announce_twice(mesh)
 
 
 def _announce_twice(mesh: Run) -> list[str]:
     cluster = mesh.cluster
-    late, witness, unaware = cluster.names
+    late, witness, *unaware = cluster.names
     mesh.start()
     mesh.advance(5)
 
@@ -31,19 +31,19 @@ def _announce_twice(mesh: Run) -> list[str]:
     cluster.restart(late)
     mesh.advance(5)
 
-    # A node with an empty disk announces again when it joins, which would hide the fault. So it joins through the peer
-    # that lacks the old announcement, and receives that announcement only afterwards.
+    # A node with an empty disk announces again until it counts toward quorum, which would hide the fault. So it joins
+    # through a majority that lacks the old announcement, and receives that announcement only afterwards.
     cluster.crash(late, wipe=True)
     cluster.jump_clock(late, -HOUR_MS)
     cluster.network.heal(_paths_of(unaware, cluster.names))
-    cluster.network.cut(_paths_of(witness, cluster.names))
+    cluster.network.cut(_paths_of([witness], cluster.names))
     cluster.restart(late)
     mesh.advance(10)
 
-    cluster.network.heal(_paths_of(witness, cluster.names))
+    cluster.network.heal(_paths_of([witness], cluster.names))
     mesh.heal()
     return mesh.verdict(mesh.settle()).failures
 
 
-def _paths_of(node: str, names: Sequence[str]) -> list[tuple[str, str]]:
-    return [path for other in names if other != node for path in ((node, other), (other, node))]
+def _paths_of(group: Sequence[str], names: Sequence[str]) -> list[tuple[str, str]]:
+    return [(source, target) for source in names for target in names if (source in group) != (target in group)]
