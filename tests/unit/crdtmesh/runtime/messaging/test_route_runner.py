@@ -219,6 +219,27 @@ def test_retries_send_a_route_once_its_new_node_is_on_disk(node, first):
     assert [] == remote.take()
 
 
+def test_route_that_found_no_host_of_a_crdt_is_placed_only_by_its_own_node(node):
+    host = node.connect(*FIRST_ACTORS)
+    node.call(LIST, "echo", extra=ONCE)
+    pipe(host, STOCK)
+    peer = Node("b")
+    remote = peer.connect(*FIRST_ACTORS, *TARGETS)
+    link(node, peer)
+    deliver(node, peer)
+
+    elsewhere = peer.call(LIST, "echo", extra=ONCE)
+    deliver(node, peer)
+    assert Outcome.UNKNOWN is peer.failure(elsewhere).outcome
+    assert [] == remote.take()
+
+    retry = node.call(LIST, "echo", extra=ONCE)
+    deliver(node, peer)
+    assert STOCK == succeed(remote).actor
+    deliver(node, peer)
+    assert b"booked" == node.reply(retry).payload
+
+
 def test_route_that_a_local_crdt_has_got_is_not_repeated_at_a_peer(node):
     host, local = node.connect(*FIRST_ACTORS), node.connect(*TARGETS)
     node.call(LIST, "echo", extra=ONCE)
