@@ -39,6 +39,16 @@ def disruptions(history: History, started_s: float, ended_s: float) -> set[str]:
     return {each.kind for each in history.disruptions if each.overlaps(started_s - _AFTERMATH_S, ended_s)}
 
 
+def crashes_during(facts: Facts) -> int:
+    """Returns how many crashes of a host or node have interrupted a call or its route."""
+    crashes = [each for each in facts.history.disruptions if each.kind in ("crash host", "crash node")]
+    runs = [run for each in facts.chain for run in each.runs if run.end == "interrupted"]
+    return sum(
+        any(crash.target == run.node and run.started_s <= crash.started_s <= run.ended_s for run in runs)
+        for crash in crashes
+    )
+
+
 def _has_restarted_without_its_host(history: History, started_s: float, ended_s: float) -> bool:
     """Whether a node has restarted while its host was down, and so has not learned the actors by this time."""
     outages = [each for each in history.disruptions if each.kind == "crash host" and each.overlaps(started_s, ended_s)]

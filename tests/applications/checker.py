@@ -26,6 +26,8 @@ from tests.applications.views import disagreements
 
 # A fault may end one attempt when it begins, and another when it is repaired.
 _ATTEMPTS_PER_DISRUPTION = 2
+# reference/durable-work.md, "Tasks that crash their host": this many crashes end a job, whatever its policy.
+_CRASHES_MAX = 3
 # A read of a single-writer actor may lag by this much.
 _READ_LAG_S = 0.2
 
@@ -128,6 +130,8 @@ def dies_by_its_policy(facts: Facts) -> Iterator[str]:
     ends = [run.end for each in facts.chain for run in each.runs]
     is_message = call.by in MESSAGES
     if "refused" in ends and (call.policy or not is_message):
+        return
+    if call.by == "job" and reason.startswith("host_lost") and causes.crashes_during(facts) >= _CRASHES_MAX:
         return
     raised = ends.count("error") + ends.count("refused")
     attempts = call.policy.attempts if call.policy else 9 if is_message else 1

@@ -89,6 +89,25 @@ def test_task_dies_only_after_its_attempts_or_a_refusal(ends, expected):
     assert expected == violated("durable", *runs, policy=Policy(attempts=3), **listed)
 
 
+@pytest.mark.parametrize(
+    ("third", "expected"),
+    [
+        (Period("crash node", "n1", 30, 31), []),
+        (Period("stop node", "n1", 30, 31), ["dies_by_its_policy"]),
+        (Period("crash node", "n2", 30, 31), ["dies_by_its_policy"]),
+        (Period("crash node", "n1", 40, 41), ["dies_by_its_policy"]),
+    ],
+)
+def test_job_with_attempts_left_dies_only_of_three_crashes_that_interrupt_it(third, expected):
+    runs = [run_of(number, "interrupted", at_s=10 * number) for number in (1, 2, 3)]
+    crashes = [Period("crash host", "n1", 10, 11), Period("crash host", "n1", 20, 21), third]
+    listed = {"unfinished": {UNIT: "given up"}, "dead_letters": {UNIT: "host_lost"}}
+
+    rules = violated("job", *runs, policy=Policy(attempts=30), disruptions=crashes, **listed)
+
+    assert expected == [rule for rule in rules if rule != "error_has_a_cause"]
+
+
 @pytest.mark.parametrize(("by", "expected"), [("message", ["absence_delays_no_other_work"]), ("ordered message", [])])
 def test_only_ordered_work_may_wait_for_an_absent_host(by, expected):
     assert expected == violated(by, run_of(1, at_s=41), state=["a1.0#1"], absences=[Period("absence", "remote", 0, 40)])
