@@ -6,8 +6,8 @@ A cause explains only the errors that it can lead to, and only at its time.
 from collections.abc import Iterable
 
 from tests.applications.facts import SMALL_LIMIT, Facts
-from tests.applications.history import Attempt, Failure, History, Run
-from tests.applications.program import SINGLE_WRITERS, Application
+from tests.applications.history import Attempt, Failure, History, Period, Run, Unit
+from tests.applications.program import SINGLE_WRITERS, TASKS, Application
 
 # After a repair, the nodes need this long to link again and to agree on the owners of the actors.
 _AFTERMATH_S = 5
@@ -32,6 +32,8 @@ _ERRORS = {
 
 # For each error that a handler raises, how its run ends.
 _RAISED = {"HandlerError": ("error",), "status": ("error",), "Refused": ("refused", "postponed")}
+# reference/durable-work.md, "Tasks that crash their host".
+_CRASHES_UNTIL_SUSPECT = 2
 
 
 def disruptions(history: History, started_s: float, ended_s: float) -> set[str]:
@@ -39,14 +41,22 @@ def disruptions(history: History, started_s: float, ended_s: float) -> set[str]:
     return {each.kind for each in history.disruptions if each.overlaps(started_s - _AFTERMATH_S, ended_s)}
 
 
-def crashes_during(facts: Facts) -> int:
-    """Returns how many crashes of a host or node have interrupted a call or its route."""
+def crashes_against(facts: Facts) -> int:
+    """Returns how many crashes of a host or node may count against a job.
+
+    A crash must have interrupted the job or its route. If it interrupted another task too, the job must be a suspect.
+    """
+    own = {each.unit for each in facts.chain}
+    tasks = {place.call.action for place in facts.application.places() if place.call.by in TASKS}
     crashes = [each for each in facts.history.disruptions if each.kind in ("crash host", "crash node")]
-    runs = [run for each in facts.chain for run in each.runs if run.end == "interrupted"]
-    return sum(
-        any(crash.target == run.node and run.started_s <= crash.started_s <= run.ended_s for run in runs)
-        for crash in crashes
-    )
+    interrupted = [_interrupted_by(facts.history, crash) for crash in crashes]
+    were_shared = [any(unit.action in tasks for unit in units - own) for units in interrupted if units & own]
+    return len(were_shared) - sum(were_shared[:_CRASHES_UNTIL_SUSPECT])
+
+
+def _interrupted_by(history: History, crash: Period) -> set[Unit]:
+    runs = [run for run in history.runs if run.end == "interrupted" and run.node == crash.target]
+    return {run.unit for run in runs if run.started_s <= crash.started_s <= run.ended_s}
 
 
 def _has_restarted_without_its_host(history: History, started_s: float, ended_s: float) -> bool:

@@ -131,7 +131,7 @@ def dies_by_its_policy(facts: Facts) -> Iterator[str]:
     is_message = call.by in MESSAGES
     if "refused" in ends and (call.policy or not is_message):
         return
-    if call.by == "job" and reason.startswith("host_lost") and causes.crashes_during(facts) >= _CRASHES_MAX:
+    if call.by == "job" and reason.startswith("host_lost") and causes.crashes_against(facts) >= _CRASHES_MAX:
         return
     raised = ends.count("error") + ends.count("refused")
     attempts = call.policy.attempts if call.policy else 9 if is_message else 1

@@ -108,6 +108,19 @@ def test_job_with_attempts_left_dies_only_of_three_crashes_that_interrupt_it(thi
     assert expected == [rule for rule in rules if rule != "error_has_a_cause"]
 
 
+@pytest.mark.parametrize(("count", "is_violated"), [(3, True), (4, True), (5, False)])
+def test_crash_that_interrupts_two_jobs_counts_only_against_a_suspect(count, is_violated):
+    numbers = range(1, count + 1)
+    runs = [run_of(number, "interrupted", at_s=10 * number) for number in numbers]
+    others = [run_of(1, "interrupted", at_s=10 * number, unit=Unit("a1", number)) for number in numbers]
+    crashes = [Period("crash host", "n1", 10 * number, 10 * number + 1) for number in numbers]
+    listed = {"unfinished": {UNIT: "given up"}, "dead_letters": {UNIT: "host_lost"}}
+
+    rules = violated("job", *runs, *others, policy=Policy(attempts=30), disruptions=crashes, **listed)
+
+    assert is_violated == ("dies_by_its_policy" in rules)
+
+
 @pytest.mark.parametrize(("by", "expected"), [("message", ["absence_delays_no_other_work"]), ("ordered message", [])])
 def test_only_ordered_work_may_wait_for_an_absent_host(by, expected):
     assert expected == violated(by, run_of(1, at_s=41), state=["a1.0#1"], absences=[Period("absence", "remote", 0, 40)])
