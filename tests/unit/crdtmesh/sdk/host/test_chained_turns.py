@@ -9,6 +9,7 @@ from crdtmesh.sdk.host.calls import HostCalls
 from crdtmesh.sdk.host.turns import Turns
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2 as pb
 from crdtmesh.wire.gen.spawn.actors import actor_pb2
+from tests.waits import HANG_S
 
 
 @pytest.mark.parametrize("suspends", [False, True])
@@ -25,7 +26,8 @@ async def test_turns_that_are_chained_to_a_failed_turn_are_given_back_and_others
             if len(runs) == 2:
                 raise ValueError("no such item")
 
-    turns = Turns(system, {"sales": Sales()}, HostCalls("127.0.0.1:1"), answered=lambda: None)
+    answered = asyncio.Event()
+    turns = Turns(system, {"sales": Sales()}, HostCalls("127.0.0.1:1"), answered=answered.set)
     sales = actor_pb2.ActorId(system="shop", name="sales")
     bindings = [pb.Binding(handle=1, actor=sales), pb.Binding(handle=1, action="add")]
     extras = [pb.TurnExtra(turn=turn, after_turn=turn - 1) for turn in (2, 3, 4, 6)]
@@ -33,8 +35,10 @@ async def test_turns_that_are_chained_to_a_failed_turn_are_given_back_and_others
     while turns.has_more:
         if (waiting := turns.run()) is not None:
             turns.spawn(turns.finish(waiting))
-    for _ in range(20):
-        await asyncio.sleep(0)
+    async with asyncio.timeout(HANG_S):
+        while len(turns.answers) < 6:
+            await answered.wait()
+            answered.clear()
 
     (batch,) = turns.answers.take_batches()
     assert [1, 5, 6] == batch.turn
