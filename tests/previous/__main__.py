@@ -35,7 +35,7 @@ PARTS = {
 NOT_OF_BEHAVIOUR = tuple(f"tests/sdks/test_{each}.py::test_the_generated_code_is_fresh" for each in LANGUAGES)
 ORDINARY_PROGRAMS = "tests/previous"
 TEMPORARY = "t"
-PLUGINS = ("moved_names", "corrected_tests", "earlier_threads")
+PLUGINS = ("moved_names", "corrected_tests", "earlier_threads", "stalled_turns")
 PLANTED_PATHS = ("tests/unit/crdtmesh/testing/test_actors.py",)
 
 
