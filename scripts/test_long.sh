@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # `make test-long`: other builds and platforms of the product, and the tests that are marked `long`. They would take
-# `make test-all` past 30 minutes on two cores.
+# `make test-all` past 45 minutes on two cores.
 source "$(dirname "$0")/test_stages.sh"
 
 # Compiled code raises TypeError for a value that contradicts its annotation, and no parser expects that error. So the
