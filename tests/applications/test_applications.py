@@ -30,7 +30,7 @@ def test_generated_application_violates_no_rule(name):
     unknown = [violation for violation in violations if not is_known_fault(name, violation)]
 
     assert [] == unknown, f"{source(application)}\n{history.story()}"
-    assert history.is_complete
+    assert history.is_complete or violations  # a run ends early after a violation
 
 
 @pytest.mark.parametrize("regression", REGRESSIONS, ids=lambda each: each.name)
