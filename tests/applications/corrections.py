@@ -203,5 +203,6 @@ CORRECTIONS: Mapping[str, tuple[Correction, ...]] = {
         Correction(schedule_of_an_instance_was_refused, "single-writer instances"),
     ),
     "6332d61c": (),
+    "31a89ece": (),
 }
 """For each release, the corrections of the release after it."""

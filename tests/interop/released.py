@@ -1,4 +1,4 @@
-"""Earlier releases as programs to run beside this one: the first build of 0.1.0, 0.2.0 (the oldest peer) and 0.8.0."""
+"""Earlier releases as programs to run beside this one: the first build of 0.1.0, 0.2.0 (the oldest peer) and 0.9.0."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from zipfile import ZipFile
 
 FIRST: Final = "a01a7e5"
 RELEASE: Final = "0872fb0a"
-PREVIOUS: Final = "6332d61c"
+PREVIOUS: Final = "31a89ece"
 ROOT: Final = Path(__file__).parents[2]
 
 

@@ -20,7 +20,7 @@ from xml.etree import ElementTree as ET
 
 from crdtmesh.cli.actors.sdk_sources import source_files
 
-RELEASE = "6332d61c"
+RELEASE = "31a89ece"
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
 PACKAGES = ("crdtmesh", "gossip")
@@ -35,7 +35,7 @@ PARTS = {
 NOT_OF_BEHAVIOUR = tuple(f"tests/sdks/test_{each}.py::test_the_generated_code_is_fresh" for each in LANGUAGES)
 ORDINARY_PROGRAMS = "tests/previous"
 TEMPORARY = "t"
-PLUGINS = ("moved_names", "corrected_tests", "earlier_threads", "stalled_turns")
+PLUGINS = ("moved_names", "corrected_tests")
 PLANTED_PATHS = ("tests/unit/crdtmesh/testing/test_actors.py",)
 
 
