@@ -59,7 +59,7 @@ def contents(directory: Path) -> dict[str, bytes]:
 @pytest.mark.parametrize(
     ("version", "error", "words"),
     [
-        (8, StoreTooNew, "format 8, this version reads up to 7"),
+        (9, StoreTooNew, "format 9, this version reads up to 8"),
         (1, StoreTooOld, "format 1, which no release wrote"),
     ],
 )

@@ -1,10 +1,12 @@
 """The operation ids of projections' events."""
 
 from collections import defaultdict
+from copy import deepcopy
 
 import pytest
 
 from crdtmesh.observability import logs
+from crdtmesh.runtime.abilities import Ability, FeatureGate
 from crdtmesh.runtime.state.history import generations
 from crdtmesh.sdk import Context, System, action, follows
 from crdtmesh.testing import simulated
@@ -101,3 +103,30 @@ async def test_projections_of_0_7_0_keep_their_shared_ids_with_a_warning_until_a
     await cluster.advance("10s")
 
     assert 3 == len({*ids["receipts", "jam"], *ids["picking", "jam"]})
+
+
+@simulated(system, count=1, seeds=1)
+async def test_event_after_a_restore_does_not_get_the_id_of_a_lost_event(cluster):
+    disk = cluster._simulation.machines["n1"].disk
+    await place(cluster, "tea", "jam")
+    await restart_and_succeed(cluster)
+    backup = deepcopy(disk.image)
+    for item in ("lost", "new"):
+        cluster.crash("n1")
+        disk.image = deepcopy(backup)
+        await cluster.recover()
+        await cluster.client().invoke("shop", "orders", "place", item)
+        await cluster.advance("10s")
+
+    assert 2 == len({*ids["receipts", "lost"], *ids["receipts", "new"]})
+
+
+@simulated(system, count=1, seeds=1)
+async def test_event_from_before_the_upgrade_keeps_its_id(cluster):
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(FeatureGate, "is_open", property(lambda gate: gate.release is not Ability.RELEASE_1_0))
+        await place(cluster, "jam")
+    await restart_and_succeed(cluster)
+
+    assert 1 < len(ids["receipts", "jam"])
+    assert 1 == len(set(ids["receipts", "jam"]))

@@ -70,7 +70,7 @@ async def test_what_the_node_offers_is_written_with_its_start(bench: Bench) -> N
     _announcer(bench).announce()
 
     view: Any = bench.engine.replica.read(entry_key("a"))
-    abilities = dict.fromkeys(["ballots", "calls", "work", "ownership", "0.3", "0.4", "0.5", "0.6", "0.7"], True)
+    abilities = dict.fromkeys(["ballots", "calls", "work", "ownership", "0.3", "0.4", "0.5", "0.6", "0.7", "1.0"], True)
     assert {"start": "00" * 16, "actors": (), **abilities} == view.value()
 
 
@@ -100,7 +100,7 @@ async def test_node_overrides_an_earlier_run_whose_clock_was_ahead(bench: Bench)
     announcer.entry_changed(entry_key("a"))
 
     view: Any = bench.engine.replica.read(entry_key("a"))
-    abilities = dict.fromkeys(["ballots", "calls", "work", "ownership", "0.3", "0.4", "0.5", "0.6", "0.7"], True)
+    abilities = dict.fromkeys(["ballots", "calls", "work", "ownership", "0.3", "0.4", "0.5", "0.6", "0.7", "1.0"], True)
     assert {"start": "00" * 16, "actors": (), **abilities} == view.value()
 
 
@@ -146,7 +146,7 @@ async def test_node_without_hosts_replaces_what_its_earlier_version_has_announce
     _announcer(bench).members_changed({"a": "00" * 16})
 
     view: Any = bench.engine.replica.read(entry_key("a"))
-    abilities = dict.fromkeys(["ballots", "calls", "work", "ownership", "0.3", "0.4", "0.5", "0.6", "0.7"], True)
+    abilities = dict.fromkeys(["ballots", "calls", "work", "ownership", "0.3", "0.4", "0.5", "0.6", "0.7", "1.0"], True)
     assert {"start": "00" * 16, "actors": (), **abilities} == view.value()
 
 

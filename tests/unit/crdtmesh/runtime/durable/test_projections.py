@@ -230,6 +230,7 @@ def test_event_is_delivered_once_a_majority_has_it() -> None:
 
 def test_a_store_with_a_history_is_refused_by_versions_that_would_drop_it() -> None:
     shop = Shop(agreeing(), carts())
+    shop.node.runtime.gate_1_0.older = ["b"]
     assert shop.node.format < 5
     shop.node.call(ANN, "echo", b"1")
     shop.run()

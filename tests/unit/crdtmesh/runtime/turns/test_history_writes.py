@@ -47,6 +47,7 @@ def stored(node):
 @pytest.mark.slow
 def test_largest_events_fill_a_block_and_are_truncated_without_leftovers():
     node, host = keeping()
+    node.runtime.gate_1_0.older = ["b"]
     payloads = pictures(BLOCK + PART + 2)
     for start in range(0, len(payloads), 8):
         assert not isinstance(emit(node, host, *payloads[start : start + 8]), CallFailure)
@@ -61,6 +62,7 @@ def test_largest_events_fill_a_block_and_are_truncated_without_leftovers():
 
 def test_small_events_keep_the_format_of_the_previous_release():
     node, host = keeping()
+    node.runtime.gate_1_0.older = ["b"]
     for _ in range(3):
         emit(node, host, *pictures(BLOCK, 100))
     assert 5 == node.format

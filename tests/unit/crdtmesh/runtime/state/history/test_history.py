@@ -77,7 +77,7 @@ def test_call_is_recorded_if_the_action_emits_no_events() -> None:
     node, host = keeping()
     put(node, host, 7)
     ((place, event),) = events_after(node.replica, CART_KEY, 0).events
-    assert (1, Event(node.wall_ms, "", "add", "", TYPE_URL, b"7")) == (place, event)
+    assert (1, Event(node.wall_ms, "\0", "add", "", TYPE_URL, b"7")) == (place, event)
 
 
 def test_a_call_that_changes_nothing_is_no_event() -> None:
