@@ -343,6 +343,8 @@ type StatusResponse struct {
 	Pauses []*PauseStatus `protobuf:"bytes,50,rep,name=pauses,proto3" json:"pauses,omitempty"`
 	// The node applies the tag `crdtmesh.rates`. A host that declares a rate must not register without it.
 	KnowsRates bool `protobuf:"varint,51,opt,name=knows_rates,json=knowsRates,proto3" json:"knows_rates,omitempty"`
+	// The node applies the tag `crdtmesh.init-effects`. A host that declares it must not register without this.
+	KnowsInitEffects bool `protobuf:"varint,57,opt,name=knows_init_effects,json=knowsInitEffects,proto3" json:"knows_init_effects,omitempty"`
 	// Those of `hosts` that serve actors and run beside the node: they connected without credentials, or are called on
 	// loopback. Nodes up to 0.6.0 set neither this field nor the next.
 	LocalHosts *uint32 `protobuf:"varint,70,opt,name=local_hosts,json=localHosts,proto3,oneof" json:"local_hosts,omitempty"`
@@ -560,6 +562,13 @@ func (x *StatusResponse) GetPauses() []*PauseStatus {
 func (x *StatusResponse) GetKnowsRates() bool {
 	if x != nil {
 		return x.KnowsRates
+	}
+	return false
+}
+
+func (x *StatusResponse) GetKnowsInitEffects() bool {
+	if x != nil {
+		return x.KnowsInitEffects
 	}
 	return false
 }
@@ -2635,7 +2644,7 @@ const file_crdtmesh_v1_cluster_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\")\n" +
 	"\rStatusRequest\x12\x18\n" +
-	"\adigests\x18\x01 \x01(\bR\adigests\"\x9f\n" +
+	"\adigests\x18\x01 \x01(\bR\adigests\"\xcd\n" +
 	"\n" +
 	"\x0eStatusResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
@@ -2665,7 +2674,8 @@ const file_crdtmesh_v1_cluster_proto_rawDesc = "" +
 	"\x05hints\x18) \x03(\tR\x05hints\x120\n" +
 	"\x06pauses\x182 \x03(\v2\x18.crdtmesh.v1.PauseStatusR\x06pauses\x12\x1f\n" +
 	"\vknows_rates\x183 \x01(\bR\n" +
-	"knowsRates\x12$\n" +
+	"knowsRates\x12,\n" +
+	"\x12knows_init_effects\x189 \x01(\bR\x10knowsInitEffects\x12$\n" +
 	"\vlocal_hosts\x18F \x01(\rH\x00R\n" +
 	"localHosts\x88\x01\x01\x12X\n" +
 	"\x0fawaited_members\x18G \x03(\v2/.crdtmesh.v1.StatusResponse.AwaitedMembersEntryR\x0eawaitedMembers\x1a;\n" +
