@@ -26,7 +26,8 @@ os.execvp(command[0], command)'
 start() {
     local niceness=$1 name=$2
     shift 2
-    "$PYTHON" -c "$IN_OWN_SESSION" "$niceness" "$@" >"$work/$name.log" 2>&1 &
+    "$PYTHON" -c "$IN_OWN_SESSION" "$niceness" bash -c 'TIMEFORMAT="-- $0: %0U user + %0S system CPU s"; time "$@"' \
+        "$name" "$@" >"$work/$name.log" 2>&1 &
     echo $! >"$work/$name.pid"
 }
 beside() { start 0 "$@"; }
@@ -47,15 +48,24 @@ clean_up() {
 }
 trap clean_up EXIT
 
+# Prints the seconds that the machine's cores have worked, or 0 without /proc. The shell's own count would lack the nodes
+# that nobody waits for. A stage's figure includes the background commands, which also print their own.
+cpu_s() {
+    awk -v hz="$(getconf CLK_TCK)" '{ print int(($2 + $3 + $4 + $7 + $8) / hz); exit }' /proc/stat 2>/dev/null || echo 0
+}
+started_cpu=$(cpu_s)
+spent_since() { echo "$(($(date +%s) - $1)) s, $(($(cpu_s) - $2)) CPU s on this machine"; }
+
 stage() {
-    local name=$1 before
+    local name=$1 before before_cpu
     shift
     before=$(date +%s)
+    before_cpu=$(cpu_s)
     echo "== $name"
     "$@"
-    echo "== $name: $(($(date +%s) - before)) s"
+    echo "== $name: $(spent_since "$before" "$before_cpu")"
 }
-passed() { echo "$1 passed in $(($(date +%s) - started)) s"; }
+passed() { echo "$1 passed in $(spent_since "$started" "$started_cpu")"; }
 
 PYTEST=("$PYTHON" -m pytest -q --durations=5 --durations-min=1)
 pytest() { "${PYTEST[@]}" "$@"; }
