@@ -199,19 +199,16 @@ _PAIRS: Final = (
 
 
 @contextlib.contextmanager
-def replaced(holders: Callable[[], list[Any]] | None = None) -> Iterator[WallClock]:
-    """Installs all replacements, and disables the garbage collector, for the block.
-
-    `holders` returns the objects whose references to the real functions are replaced; by default all objects.
-    """
+def replaced() -> Iterator[WallClock]:
+    """Installs all replacements, and disables the garbage collector, for the block."""
     with contextlib.ExitStack() as undo:
         undo.callback(random.setstate, random.getstate())
         if gc.isenabled():
             undo.callback(gc.enable)
             gc.disable()  # finalizers schedule callbacks, and would do so at moments that the seed does not decide
         # The way back is a search too, because a module that is imported meanwhile binds the replacements.
-        undo.callback(_rebind, {id(new): real for real, new in _PAIRS}, holders or all_objects)
-        _rebind({id(real): new for real, new in _PAIRS}, holders or all_objects)
+        undo.callback(_rebind, {id(new): real for real, new in _PAIRS})
+        _rebind({id(real): new for real, new in _PAIRS})
         for owner, name, simulated in _METHODS:
             is_inherited = name not in vars(owner)
             real = getattr(owner, name)
@@ -220,9 +217,9 @@ def replaced(holders: Callable[[], list[Any]] | None = None) -> Iterator[WallClo
         yield WallClock(undo.enter_context(time_machine.travel(time.time(), tick=False)))
 
 
-def _rebind(by_id: Mapping[int, object], holders: Callable[[], list[Any]]) -> None:
+def _rebind(by_id: Mapping[int, object]) -> None:
     """Replaces references in modules, default arguments and closures, such as a dataclass's `default_factory`."""
-    for each in holders():
+    for each in _HEAP.holders():
         kind = type(each)
         if kind is types.FunctionType:
             if (defaults := each.__defaults__) and not by_id.keys().isdisjoint(map(id, defaults)):
@@ -242,11 +239,29 @@ def _rebind_names(names: dict[str, Any], by_id: Mapping[int, object]) -> None:
         names.update({name: by_id[id(value)] for name, value in list(names.items()) if id(value) in by_id})
 
 
-def all_objects() -> list[Any]:
-    """Returns the objects that the garbage collector tracks, also if the program has frozen them."""
-    found = gc.get_objects()
-    if id(time) not in map(id, found):
+class _Heap:
+    """Finds all functions, cells and modules, also if the program has called `gc.freeze`.
+
+    Frozen objects are usually most of the heap, so they are filtered only once for each such call.
+    """
+
+    def __init__(self) -> None:
+        self._frozen: list[Any] | None = None
+
+    def holders(self) -> list[Any]:
+        """Returns at least the objects of those types."""
+        found = gc.get_objects()
+        if id(time) in map(id, found):  # nothing is frozen
+            self._frozen = None
+            return found
+        if self._frozen is not None and id(self._frozen) in map(id, found):  # a later freeze would hide this list too
+            return self._frozen + found
         gc.unfreeze()
         found = gc.get_objects()
         gc.freeze()
-    return found
+        kinds = (types.FunctionType, types.CellType, types.ModuleType)
+        self._frozen = [each for each in found if type(each) in kinds]
+        return self._frozen
+
+
+_HEAP: Final = _Heap()

@@ -336,6 +336,17 @@ def interrupt_from_a_thread() -> None:
     signal.pthread_kill(threading.main_thread().ident, signal.SIGINT)
 
 
+def test_clock_in_a_default_argument_is_replaced_whenever_the_heap_is_frozen() -> None:
+    functions = []
+    for freezes in (True, False, True):
+        functions.append(lambda clock=time.monotonic: clock)
+        if freezes:
+            gc.freeze()
+        with simulating():
+            assert {time.monotonic} == {function() for function in functions}
+        assert {time.monotonic} == {function() for function in functions}
+
+
 def test_memory_does_not_grow_with_the_number_of_seeds() -> None:
     application = unknown_as_failed(is_cured=True)
     with simulating():
