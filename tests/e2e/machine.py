@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from crdtmesh.trial.local_node import free_ports
+from tests.nursery.node import Forked, fork
 from tests.waits import HANG_S
 
 SCRIPT = Path(sys.executable).with_name("crdtmesh")
@@ -57,3 +58,11 @@ class Machine:
                 stdout=asyncio.subprocess.PIPE,
                 stderr=log,
             )
+
+    async def start_quickly(self, line: str) -> asyncio.subprocess.Process | Forked:
+        """Like `start`, but forks a `crdtmesh` command from a nursery, which saves its imports."""
+        program, *arguments = shlex.split(line)
+        if program != "crdtmesh":
+            return await self.start(line)
+        with (self.folder / "log").open("ab") as log:
+            return await fork(arguments, self.environment, log, self.folder)

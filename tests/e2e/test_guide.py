@@ -73,8 +73,9 @@ async def check(machine: Machine, line: str, expected: list[str]) -> None:
     log.touch()
     while True:
         logged = log.stat().st_size
-        process = await machine.start(runnable(line))
-        printed = (await asyncio.wait_for(process.communicate(), HANG_S))[0].decode().splitlines()
+        process = await machine.start_quickly(runnable(line))
+        printed = (await asyncio.wait_for(process.stdout.read(), HANG_S)).decode().splitlines()
+        await process.wait()
         if is_error:
             printed = [each for each in log.read_bytes()[logged:].decode().splitlines() if each.startswith("error: ")]
         if process.returncode == int(is_error) and agree(expected, printed):

@@ -1,7 +1,7 @@
 """Starts nodes and commands by forking a preloaded process (a "nursery"), because imports dominate startup time.
 
-A fork behaves like `python -m crdtmesh.cli`, with its own session, environment, output and exit code. Tests of the
-manual, and tests that give their node environment variables, start real processes instead.
+A fork behaves like `python -m crdtmesh.cli`, with its own session, environment, output and exit code. The manual's
+nodes, its recipes and runbooks, and nodes with their own environment variables are real processes instead.
 """
 
 from __future__ import annotations
@@ -36,9 +36,11 @@ class NurseryNode(LocalNode):
         return await fork(arguments, self._environment, log)
 
 
-async def fork(arguments: Sequence[str], environment: Mapping[str, str], log: BinaryIO) -> Forked:
+async def fork(
+    arguments: Sequence[str], environment: Mapping[str, str], log: BinaryIO, folder: Path = Path()
+) -> Forked:
     """Forks a `crdtmesh` process with these arguments and variables. Its standard error goes to `log`."""
-    order: Order = {"arguments": [*arguments], "folder": str(Path.cwd()), "environment": {**environment}}
+    order: Order = {"arguments": [*arguments], "folder": str(folder.absolute()), "environment": {**environment}}
     return await _fork(_nursery(next(_turns) % NURSERIES), order, log)
 
 
