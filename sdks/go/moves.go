@@ -6,7 +6,7 @@ package crdtmesh
 import "encoding/json"
 
 const movedWarning = "a struct seems to have moved to another key of an LWWMap, without the fields that only " +
-	"another release declares; key records by an id that never changes"
+	"another release declares; use Map.Move"
 
 func (m *Map[V]) recordWritten(key string, value V) {
 	if len(m.reads.keys) == 0 {

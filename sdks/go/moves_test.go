@@ -24,3 +24,26 @@ func TestMoveIsDetectedOnlyForARecordWithUnknownFields(t *testing.T) {
 		}
 	}
 }
+
+func TestMoveTakesUnknownFieldsAlong(t *testing.T) {
+	type guest struct{ Name string }
+	for _, target := range []string{"a", "b", "c"} {
+		state := LWWMap[guest]()
+		_ = state.load(mustHold(object{"a": object{"Name": "Ada", "note": "vegan"}, "b": object{"Name": "Bob", "note": ""}}))
+		state.Get("b")
+		ada, _ := state.Get("a")
+		if state.Move("absent", target) || !state.Move("a", target) {
+			t.Error("expected only a present key to move")
+		}
+		state.Put(target, ada)
+		if found := fromData(state.now[target]).(object); found["note"] != "vegan" {
+			t.Errorf("%s: expected Ada's note, got %v", target, found)
+		}
+		if _, isLeft := state.now["a"]; isLeft != (target == "a") {
+			t.Errorf("%s: expected one key for Ada", target)
+		}
+		if state.hasMovedUnknown() {
+			t.Errorf("%s: expected no warning", target)
+		}
+	}
+}

@@ -59,3 +59,26 @@ func TestOwnMethodReadsWhatOtherLanguagesStore(t *testing.T) {
 		t.Errorf("expected an error, got %v", found)
 	}
 }
+
+// priceCents are read from euros, and written as text.
+type priceCents int
+
+func (priceCents) MarshalJSON() ([]byte, error) { return []byte(`"a price"`), nil }
+
+func (c *priceCents) UnmarshalJSON(text []byte) error { return (*euroCents)(c).UnmarshalJSON(text) }
+
+func TestOnlyANumberWithTwoReadingsWarns(t *testing.T) {
+	warned.Clear()
+	before := warnedCount.Load()
+	expectReadBack(t, colour(2))
+	expectReadBack(t, priceCents(0))
+	expectRead(t, priceCents(450), 4.5)
+	expectRead(t, struct{ priceCents }{1200}, 12)
+	if warnedCount.Load() != before {
+		t.Error("expected no warning")
+	}
+	expectReadBack(t, []priceCents{12, 13})
+	if warnedCount.Load() != before+1 {
+		t.Error("expected one warning")
+	}
+}

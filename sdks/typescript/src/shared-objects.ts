@@ -1,7 +1,7 @@
 /** Detects shared objects in the states that `OwnedObjects` must leave as they are. */
 
 export const SHARED_WARNING =
-  'an object has two places in actor states, so an edit changes both; assign it with structuredClone, ' +
+  'an object has two places in actor states, so an edit changes both; set isolateState or use structuredClone, ' +
   'because the host copies nothing while a stream is open, or within an object that has getters'
 
 /** For each object, the actor in whose state it was last found. */

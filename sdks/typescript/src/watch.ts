@@ -3,7 +3,7 @@
 import { create } from '@bufbuild/protobuf'
 import { follow } from './follow.js'
 import type { Transport } from './transport.js'
-import { copyOf, fromData, identity, type Value } from './values.js'
+import { copyOf, fromData, identity, isUnchanged, type Value } from './values.js'
 import { warnOnce } from './warnings.js'
 import { State, type StateChange, StateChange_Kind, WatchStateRequestSchema } from './wire/crdtmesh/v1/state_pb.js'
 
@@ -20,6 +20,7 @@ export async function* watch(
   const request = create(WatchStateRequestSchema, { system, type, selection: { case: 'key', value: key } })
   const stopped = new AbortController()
   const stop = () => stopped.abort()
+  const copies = new WeakMap<object, Value>()
   let value: Value | undefined
   let hasNews = false
   let shown: string | undefined
@@ -49,7 +50,7 @@ export async function* watch(
       if (hasNews && now !== shown) {
         shown = now
         hasNews = false
-        yield copyOf(value) // the reader may edit it, and the next difference applies to `value`
+        yield value && readerCopy(value, copies)
       } else if (failure) throw failure.reason
       else {
         hasNews = false
@@ -62,6 +63,26 @@ export async function* watch(
     signal?.removeEventListener('abort', stop)
     stop()
   }
+}
+
+/**
+ * Copies a value, because the reader may edit it, and the next difference applies to the original. A record keeps its
+ * copy until either of them changes, so that a reader can compare records by identity.
+ */
+function readerCopy(value: Value, copies: WeakMap<object, Value>): Value {
+  const copyRecord = (record: Value): Value => {
+    if (typeof record !== 'object' || record === null) return record
+    const earlier = copies.get(record)
+    if (earlier && isUnchanged(earlier, record)) return earlier
+    const copy = copyOf(record)
+    copies.set(record, copy)
+    return copy
+  }
+  if (Array.isArray(value)) return value.map(copyRecord)
+  if (typeof value !== 'object' || value === null || value instanceof Uint8Array || value instanceof Number) {
+    return copyOf(value)
+  }
+  return Object.fromEntries(Object.entries(value).map(([key, record]) => [key, copyRecord(record)]))
 }
 
 /** Returns the value after a change. Large sets and maps arrive as differences. */

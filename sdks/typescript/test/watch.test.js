@@ -61,3 +61,23 @@ test("a reader's edit of a value does not reach the next value", async () => {
   await shown.return()
   assert.deepEqual(second.value, { tea: { cents: 500 }, milk: { cents: 500 } })
 })
+
+for (const [kind, change] of Object.entries({
+  map: (key) => ({ map: { keys: [{ key, newValue: toData({ key }) }] } }),
+  set: (key) => ({ set: { added: [toData({ key })], removed: [] } }),
+})) {
+  test(`the values of a watched ${kind} share their unchanged records`, async () => {
+    const messages = new PassThrough({ objectMode: true })
+    const stream = async (_, signal) => ({ message: addAbortSignal(signal, messages) })
+    const node = { transport: { stream }, headers: {}, activity: new Activity() }
+    const shown = watch({ mesh: { node: async () => node }, system: 'shop', key: 'orders' }, {})
+    const values = []
+    for (const key of ['tea', 'milk']) {
+      messages.write({ changes: [change(key)] })
+      values.push(Object.values((await shown.next()).value))
+    }
+    await shown.return()
+    assert.deepEqual(values, [[{ key: 'tea' }], [{ key: 'tea' }, { key: 'milk' }]])
+    assert.equal(values[0][0], values[1][0])
+  })
+}
