@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import ClassVar, Generic, cast
+from typing import Any, ClassVar, Generic, cast
 
 from crdtmesh.crdts.core import values
 from crdtmesh.crdts.core.values import PlainValue
@@ -129,6 +129,9 @@ class MVRegister(Elements[T]):
         """Removes the values that this node has seen. A concurrent write survives."""
         self._record("clear")
         self._replace_all({})
+
+    def _perform(self, name: str, *arguments: Any) -> None:
+        super()._perform("set" if name == "resolve" else name, *arguments)
 
 
 class Extreme(Snapshot[int | float | None]):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from typing import ClassVar, Generic, cast
+from typing import Any, ClassVar, Generic, cast
 
 from crdtmesh.crdts.core import values
 from crdtmesh.crdts.core.values import PlainValue
@@ -85,6 +85,9 @@ class _Set(Elements[T], SetAlgebra[T]):
     @property
     def _members(self) -> UndoDict[bytes, PlainValue]:
         return self._value
+
+    def _perform(self, name: str, *arguments: Any) -> None:
+        super()._perform("discard" if name == "remove" else name, *arguments)
 
     def _put_in(self, element: T) -> None:
         key, plain = identify(element)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, ClassVar, Final
+from typing import TYPE_CHECKING, Any, ClassVar, Final, Self
 
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
@@ -149,6 +149,13 @@ class YDocument(LiveState):
         if self._operations:
             self._operations = []
             self._doc = None
+
+    def __copy__(self) -> Self:
+        # A shallow copy would share the pending operations and the pycrdt document.
+        return type(self)(self.value)
+
+    def __deepcopy__(self, memo: dict[int, Any]) -> Self:
+        return self.__copy__()
 
     def _all_parts(self) -> list[bytes]:
         """The updates that make the document, with this turn's changes."""

@@ -1,5 +1,8 @@
 """Dataclasses and Pydantic models as the values of CRDTs: in handlers, handles and live copies."""
 
+import copy
+import gc
+import weakref
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from decimal import Decimal
@@ -227,3 +230,38 @@ def test_multi_value_register_preserves_the_unknown_fields_that_the_turn_has_rea
     state.load_value(stored)
     handler(state)
     assert [(expected,)] == [each.arguments for each in state.pending]
+
+
+@dataclass
+class Shelf:
+    product: Product
+
+
+@pytest.mark.parametrize("unknown", [{}, {"note": "new"}])
+@pytest.mark.parametrize("kind", [FWWRegister, MVRegister])
+def test_reads_of_a_register_do_not_stay_in_memory(kind, unknown):
+    stored = {"product": {"tags": []}} | unknown
+    state = kind[Shelf]()
+    state.load_value([stored] if kind is MVRegister else stored)
+    reads = [weakref.ref((state.value[0] if kind is MVRegister else state.value).product) for _ in range(9)]
+    gc.collect()
+    assert sum(read() is not None for read in reads) <= 1
+
+
+def test_held_read_of_concurrent_values_keeps_its_unknown_fields_after_other_reads():
+    state = MVRegister[Shelf]()
+    state.load_value([{"product": {"note": name}, "owner": name} for name in ("ann", "bob")])
+    _, held = state.value
+    assert 2 == len(state.value)
+    held.product.tags.append("sale")
+    state.set(held)
+    (stored,) = state.pending[-1].arguments
+    assert "bob" == stored["owner"] == stored["product"]["note"]
+
+
+def test_edit_of_a_copied_register_is_not_recorded():
+    state = LWWRegister[Product]()
+    state.load_value({"tags": [], "note": "new"})
+    assert [] == state.value.tags
+    copy.copy(state).value.tags.append("sale")
+    assert [] == state.pending
