@@ -20,6 +20,8 @@ type TestTurn struct {
 	Pipe, Forward *TestCall
 	// IsDeleted reports whether the handler called [Turn.Delete]. The actor then has its initial state again.
 	IsDeleted bool
+	// AddsRow reports whether the handler called [Turn.AddRow].
+	AddsRow bool
 }
 
 // TestCall is a call that the handler of a [TestActor] has made or requested.
@@ -45,7 +47,7 @@ type TestMessage struct {
 }
 
 func testTurnOf(turn *Turn, result any) TestTurn {
-	made := TestTurn{Result: result, IsDeleted: turn.deletes}
+	made := TestTurn{Result: result, IsDeleted: turn.deletes, AddsRow: turn.addsRow}
 	for _, effect := range turn.workflow.GetEffects() {
 		request := effect.GetRequest()
 		next := testCallOf(nameOf(request.GetActor().GetId()), request.GetActionName(), request.GetValue(), request.GetMetadata())

@@ -85,6 +85,10 @@ def _replace_sdks(folder: Path) -> None:
             copy = folder / path.relative_to(ROOT)
             copy.parent.mkdir(parents=True, exist_ok=True)
             shutil.copy(path, copy)
+    for test in listed("corrected"):
+        if test.file.endswith(".test.js"):  # one test of pytest runs all of these
+            path = folder / test.file
+            path.write_text(path.read_text().replace(f"test('{test.name}'", f"test.todo('{test.name}'"))
 
 
 def outcomes(folder: Path, arguments: list[str]) -> dict[Test, str]:

@@ -1,8 +1,9 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { setImmediate as next } from 'node:timers/promises'
-import { actor, opaque, PNCounter } from 'crdtmesh'
+import { actor, opaque, PNCounter, TestActor } from 'crdtmesh'
 import { Cell } from '../dist/cell.js'
+import { decodePayload, encodePayload } from '../dist/payloads.js'
 
 test('what a handler changes when its turn has ended is not part of the next one', async () => {
   const later = (state) => next().then(() => state.increment(100))
@@ -41,23 +42,36 @@ test('a turn after a deletion is given back until the node sends a state', () =>
   assert.deepEqual(seen, ['ran', 'given back', 'given back', 'ran'])
 })
 
-test('a projection warns if its state has fields of another release', (t) => {
-  const warn = t.mock.method(process, 'emitWarning', () => {})
-  const rename = (state) => {
-    state.value.sku += 'b'
-  }
-  const Old = opaque(() => ({ sku: '' }))
-  const Newer = opaque(() => ({ sku: '', note: 'a' }))
-  const context = { metadata: { 'crdtmesh.event.place': '1' } }
-  const add = t.mock.fn()
-  const counts = [Newer, Old].map((State) => {
-    const cell = new Cell({ system: 'shop', name: 'rows', parent: '' }, actor('rows', State, { rename }), { add })
-    const [, , , stored = { tags: {} }] = add.mock.calls.at(-1)?.arguments ?? []
-    cell.add({ update: { case: 'opaque', value: stored } })
-    cell.add({ turn: 1n, action: 'rename', typeUrl: '', payload: Buffer.from(''), context, onEnd() {} })
-    return warn.mock.callCount()
+const ANN = { sku: 'ann', note: 'gold', place: { row: 1, bin: 7 } }
+const BOB = { sku: 'bob', place: { row: 1 } }
+for (const [name, put, event, expected] of [
+  ['an edit', (state, { sku }) => Object.assign(state.value, { sku }), BOB, BOB],
+  ['an equal copy', (state) => (state.value = { ...state.value }), BOB, { ...BOB, sku: 'ann' }],
+  ['its own event', (state, event) => Object.assign(state.value, event), { ...ANN, sku: 'bob' }, undefined],
+]) {
+  test(`a row from ${name} has only the unknown fields that its event has`, (t) => {
+    const add = t.mock.fn()
+    const run = (initial, handler, argument) => {
+      const State = opaque(() => ({ ...initial, sku: '' }))
+      const cell = new Cell({ system: 'shop', name: 'rows', parent: '' }, actor('rows', State, { handler }), { add })
+      const [typeUrl, payload] = encodePayload(argument)
+      cell.add({ update: { case: 'opaque', value: add.mock.calls.at(-1)?.arguments[3] ?? { tags: {} } } })
+      cell.add({ turn: 1n, action: 'handler', typeUrl, payload, context: { metadata: {} }, onEnd() {} })
+      const { handlerState } = add.mock.calls.at(-1).arguments[5]
+      return handlerState && decodePayload(typeUrl, handlerState)
+    }
+    run(ANN, (state, row) => Object.assign(state.value, row), ANN)
+    assert.deepEqual(run(BOB, put, event), expected)
   })
-  assert.deepEqual(counts, [0, 1])
+}
+
+test('only the assignment of another, equal object asks for a row', async () => {
+  const take = (state, sale) => (state.value = sale ?? state.value)
+  const Sale = opaque(() => ({}))
+  const sales = new TestActor('shop', actor('sales', Sale, { take }))
+  const asked = []
+  for (const sale of [BOB, BOB, null, BOB]) asked.push((await sales.call('take', sale)).addsRow)
+  assert.deepEqual(asked, [undefined, true, undefined, true])
 })
 
 test('a host also sends the state without the fields that it has put back', (t) => {

@@ -106,3 +106,18 @@ async def test_stuck_rebuild_is_reported_beside_a_full_page_of_dead_letters(monk
     monkeypatch.setattr(client, "unary", unary)
 
     assert "no price" in await rebuild._stuck(client, ActorRef("shop", name))
+
+
+@pytest.mark.parametrize("has_changed", [False, True])
+def test_rebuild_reports_a_changed_state(monkeypatch, has_changed):
+    async def invoke(*_, **__):
+        return rebuild.RebuildReport(7, has_changed)
+
+    async def call(function, _address, _timeout_s, output, arguments):
+        await function(SimpleNamespace(invoke=invoke), output=output, **arguments)
+
+    monkeypatch.setattr(support, "_call", call)
+    result = CliRunner().invoke(rebuild.command, ["shop/ann", "--parent", "cart", "--endpoint", "unused:1"])
+
+    assert "rebuilt 1 actor from 7 events\n" == result.stdout
+    assert has_changed == ("changed the state of" in result.stderr)

@@ -1,5 +1,7 @@
 """The rows of a projection, from its turns to the messages for the query process."""
 
+import pytest
+
 from crdtmesh.edge.views.feed import TableFeed
 from crdtmesh.runtime.messages import TurnEffects
 from crdtmesh.runtime.state.history.rows import Row, ViewTable
@@ -112,3 +114,15 @@ def test_rows_of_a_preempted_write_disappear_with_it():
     for _ in range(4):
         mesh.advance(500)
     assert 3 * [[b"a1", b"b1", b"y1"]] == [copy.states() for copy in copies.values()]
+
+
+@pytest.mark.parametrize(("key_field", "expected"), [("", [b"a1 note", b"a1"]), (TABLE.key_field, [b"a1 note"])])
+def test_assigned_equal_state_is_a_row_only_without_a_key_field(key_field, expected):
+    node, host = projection()
+    copy = Copy(node, SALES, TABLE._replace(key_field=key_field))
+    write(node, host, SALES, b"a1 note")
+    for adds_row in (True, False):
+        node.call(SALES, "add")
+        (turn,) = host.take()
+        host.answer([(turn.number, TYPE_URL, b"", TurnEffects(adds_row=adds_row, handler_state=b"a1"))], [])
+    assert expected == copy.states()

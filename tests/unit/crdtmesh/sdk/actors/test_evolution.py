@@ -5,16 +5,17 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from google.protobuf import any_pb2, duration_pb2
+from google.protobuf import any_pb2, duration_pb2, type_pb2
 
 from crdtmesh.common.call_metadata import EVENT_METADATA, FOLD_METADATA, FORCE_METADATA, UPCAST_ACTION
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.sdk import ActorRef, Context, DefinitionError, System, action, applies, evolves, follows
-from crdtmesh.sdk.actors.advice import warn_once
 from crdtmesh.sdk.actors.applies import Journal
 from crdtmesh.sdk.actors.evolution import EventReader, UpcastFailed
 from crdtmesh.sdk.actors.folding import FOLD_ACTION, REBUILD_ACTION, RebuildRefused
+from crdtmesh.sdk.actors.opaque import OpaqueType
 from crdtmesh.sdk.host.actor_records import ActorRecord
+from crdtmesh.sdk.host.opaque_copy import OpaqueCopy
 from crdtmesh.sdk.host.turn_results import _effects
 from crdtmesh.testing import ActorTestKit, ProjectionFailed
 from crdtmesh.wire import payloads
@@ -190,50 +191,36 @@ async def test_kit_fails_the_test_if_a_projection_fails():
         await ActorTestKit(system).actor(Account, "ann").deposit(-5)
 
 
-@pytest.mark.parametrize(
-    ("cents", "base", "warns"), [(5, None, True), (77, None, False), (5, (0, *payloads.encode({"cents": 1})), False)]
-)
-async def test_rebuild_warns_if_it_changes_a_state_without_a_base_snapshot(cents, base, warns, caplog):
-    warn_once.cache_clear()
-    await run(REBUILD_ACTION, page(("Deposit", {"cents": cents}), base=base))
-    assert warns == ("initial state" in caplog.text)
-
-
 @pytest.mark.parametrize("unknown", [{}, {"note": "of ann"}])
-@pytest.mark.parametrize("is_fold", [True, False])
-def test_fields_of_another_release_make_a_fold_warn_and_stay_out_of_the_handler_state(unknown, is_fold, caplog):
-    warn_once.cache_clear()
+@pytest.mark.parametrize("cents", [1, 2, None], ids=["equal", "changed", "left alone"])
+def test_assigned_state_is_a_row_without_the_fields_of_another_release(unknown, cents):
     record = ActorRecord(system.actors["account"], ActorRef("bank", "ann"), Account())
     type_url, data = payloads.encode({"cents": 1} | unknown)
     record.opaque.load(ActorState(state={"type_url": type_url, "value": data}))
     context = Context(record.opaque.begin()[0])
-    if is_fold:
-        context.journal = record.journal()
-        context.journal.beginning = 1, type_url, data
-    else:
-        context.metadata = {f"{EVENT_METADATA}.place": "1"}
-        context.state = Booking(2)
+    if cents is None:
+        assert _effects(record, 1, context) is None
+        return
+    context.state = Booking(cents)
     effects = _effects(record, 1, context)
-    assert bool(unknown and is_fold) == ("lengthen history=" in caplog.text)
-    assert bool(unknown and not is_fold) == effects.HasField("handler_state")
+    assert (cents == 1) == effects.adds_row
+    assert bool(unknown) == effects.HasField("handler_state")
     assert b"of ann" not in effects.handler_state
 
 
-@pytest.mark.parametrize(
-    ("later", "unread", "warns"),
-    [
-        (("Deposit", {"cents": 1}), 0, True),
-        (("Deposit", {"cents": 72}), 0, False),
-        (("Deposit", {"cents": 1}), 1, False),
-        (("", "crdtmesh.update"), 0, False),
-        (("PaidIn", {}), 0, False),
-    ],
-)
-async def test_first_fold_warns_if_the_whole_history_does_not_give_the_state(later, unread, warns, caplog):
-    warn_once.cache_clear()
-    stored = page(("Deposit", {"cents": 5}), later)
-    stored.last += unread
-    context = await run(FOLD_ACTION, stored, **{FOLD_METADATA: "1"})
-    assert (1, *payloads.encode({"cents": 5})) == context.journal.beginning
-    assert Booking(77) == context.state
-    assert warns == ("initial state" in caplog.text)
+@pytest.mark.parametrize("is_nested", [False, True])
+@pytest.mark.parametrize("is_reloaded", [False, True])
+@pytest.mark.parametrize("is_in_event", [False, True])
+def test_edited_message_is_a_row_with_only_its_events_unknown_fields(is_nested, is_reloaded, is_in_event):
+    kind, noted = OpaqueType(type_pb2.Type), type_pb2.Type(name="ann")
+    (noted.fields.add() if is_nested else noted).MergeFromString(payloads.field(15, b"gold"))
+    copy = OpaqueCopy(kind, kind.initial())
+    copy.begin(payloads.encode(noted))
+    stored = copy.change(noted, {})
+    copy.commit()
+    if is_reloaded:
+        copy.load(stored)
+    state, tags = copy.begin(payloads.encode(noted if is_in_event else None))
+    state.name = "bob"
+    assert b"gold" in copy.change(state, tags).state.value
+    assert is_in_event == (b"gold" in copy.handler_state)
