@@ -21,6 +21,7 @@ from crdtmesh.identity.errors import IdentityError
 from crdtmesh.identity.invitations import Token
 from crdtmesh.identity.keys import encode_keys, parse_keys
 from crdtmesh.identity.names import parse as parse_name
+from crdtmesh.persistence.sql.mariadb_greeting import lacks_tls
 from crdtmesh.persistence.sql.spawn_table import UnreadableSnapshot, decrypt, parse_tags
 from crdtmesh.runtime.state import receipts
 from crdtmesh.sdk import RetryAfter
@@ -134,6 +135,12 @@ TARGETS: Final = (
         ("crdtmesh.persistence.sql.spawn_table",),
         lambda: [b'{"a": "b"}', b"\x01\x0aAES.GCM.V1" + bytes(40)],
         _spawn_row,
+    ),
+    Target(
+        "mariadb_greeting",
+        ("crdtmesh.persistence.sql.mariadb_greeting",),
+        lambda: [b"Z\0\0\0\n5.5.5-10.11.6-MariaDB\0\7\0\0\0saltsalt\0\xfe\xf7"],
+        lacks_tls,
     ),
     Target("remotes", ("crdtmesh.config.remotes",), lambda: [b"a=tls:h:1, tls:[::1]:2,b=127.0.0.1:3"], _remotes),
     Target(

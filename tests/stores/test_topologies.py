@@ -2,17 +2,19 @@
 
 import contextlib
 import dataclasses
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from crdtmesh.common.database_urls import DatabaseUrl
 from crdtmesh.persistence.base import LogRecord, StateRecord
+from crdtmesh.persistence.errors import StoreUnreachable
 from crdtmesh.persistence.sql.connection import atomically
 from crdtmesh.persistence.sql.drivers import connect
 from crdtmesh.trial.local_node import free_ports
-from tests.stores.servers import Postgresql, program
+from tests.stores.servers import Mariadb, Postgresql, program
 from tests.stores.stand import PATIENT, Stand, wait_until
-from tests.stores.topologies import PgBouncer, Standby, with_hosts
+from tests.stores.topologies import PgBouncer, Standby, VanishingLine, with_hosts
 
 WAITING = "FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
 
@@ -104,3 +106,57 @@ def test_semi_synchronous_replication_that_can_turn_asynchronous_is_unsafe(datab
             undo.callback(server.sql, f"SET GLOBAL rpl_semi_sync_master_{name} = DEFAULT")
             server.sql(f"SET GLOBAL rpl_semi_sync_master_{name} = {value}")
             assert expected == connection.unsafe_setting()
+
+
+@pytest.fixture(scope="module")
+def logging_mariadb(servers):
+    """A server with a binary log, and without TLS."""
+
+    class Logging(Mariadb):
+        def _command(self):
+            return [*super()._command(), "--log-bin=binary"]
+
+    servers("mariadb")  # skips the test if MariaDB is not installed
+    server = Logging()
+    server.has_tls = False
+    with server:
+        yield server
+
+
+def test_binary_log_that_is_not_synced_at_each_commit_is_unsafe(logging_mariadb):
+    url = logging_mariadb.new_database()
+    with contextlib.closing(connect(url, url.password)) as connection:
+        for flushes, syncs, expected in ((1, 0, "sync_binlog = 0"), (1, 9, "sync_binlog = 9"), (3, 0, ""), (1, 1, "")):
+            logging_mariadb.sql(f"SET GLOBAL innodb_flush_log_at_trx_commit = {flushes}, GLOBAL sync_binlog = {syncs}")
+            assert expected == connection.unsafe_setting()
+
+
+@pytest.mark.parametrize("options", ["sslmode=prefer", "sslrootcert={0.certificate}", "unix_socket={0.folder}/socket"])
+def test_refused_login_aborts_no_handshake_with_a_server_without_tls(logging_mariadb, options):
+    url = DatabaseUrl.parse(
+        f"{logging_mariadb.new_database().text(with_password=True)}?{options.format(logging_mariadb)}"
+    )
+    connections = "SHOW GLOBAL STATUS LIKE 'Connections'"
+    with contextlib.closing(connect(url, url.password)) as observer:
+        [(_, before)] = observer.query(connections)
+        with pytest.raises(StoreUnreachable, match="Access denied"):
+            connect(url, "outdated")
+        [(_, after)] = observer.query(connections)
+    assert 1 == int(after) - int(before)
+
+
+@pytest.mark.parametrize("is_pooled", [True, False], ids=["pooled", "direct"])
+def test_server_frees_the_locks_of_a_writer_that_vanishes_within_a_statement(
+    postgresql, pooler, is_pooled, monkeypatch
+):
+    monkeypatch.setattr("crdtmesh.persistence.sql.postgresql.IDLE_TIMEOUT_S", 2)
+    postgresql.filled(LogRecord(b"1"))
+    with ThreadPoolExecutor() as threads, VanishingLine(pooler.port if is_pooled else postgresql.url.port) as line:
+        connection = connect(with_hosts(postgresql.url, line), postgresql.url.password)
+        connection.prepare_writer()
+        connection.execute("BEGIN")
+        [(store,)] = connection.query("SELECT id FROM crdtmesh_stores FOR UPDATE")
+        sending = threads.submit(connection.insert, "crdtmesh_state", store, [(b"key", 0, 0, bytes(2 * line.BYTES))])
+        sending.add_done_callback(lambda _: connection.close())
+        wait_until(lambda: postgresql.sql("SELECT id FROM crdtmesh_stores FOR UPDATE SKIP LOCKED"))
+    assert isinstance(sending.exception(), StoreUnreachable)

@@ -2,6 +2,9 @@
 
 import contextlib
 import dataclasses
+import select
+import socket
+import threading
 
 from crdtmesh.common.database_urls import ServerAddress
 from crdtmesh.trial.local_node import free_ports
@@ -35,6 +38,37 @@ class PgBouncer(Postgresql):
 
     def _administrator(self, place):
         return with_hosts(self._url, self)
+
+
+class VanishingLine:
+    """Forwards about `BYTES` of one connection, and then falls silent without closing it, as a dead machine does."""
+
+    BYTES = 100_000
+
+    def __init__(self, target_port):
+        self._listener = socket.create_server(("127.0.0.1", 0))
+        self.port = self._listener.getsockname()[1]
+        self._target_port = target_port
+        self._ended = threading.Event()
+
+    def __enter__(self):
+        threading.Thread(target=self._forward, daemon=True).start()
+        return self
+
+    def __exit__(self, *_):
+        self._ended.set()
+        self._listener.close()
+
+    def _forward(self):
+        with self._listener.accept()[0] as client, socket.create_connection(("127.0.0.1", self._target_port)) as server:
+            left = self.BYTES
+            while left > 0:
+                [source, *_], _, _ = select.select([client, server], [], [])
+                if not (data := source.recv(8_192)):
+                    return
+                (server if source is client else client).sendall(data)
+                left -= len(data)
+            self._ended.wait()
 
 
 class Standby(Postgresql):

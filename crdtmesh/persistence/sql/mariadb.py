@@ -4,16 +4,19 @@
 # mypy: disable-error-code="import-not-found, import-untyped, no-any-return"
 
 import contextlib
+import socket
 import ssl
+import sys
 from collections.abc import Sequence
 from typing import Any, Final
 
 import pymysql
-from pymysql.constants import CLIENT, CR
+from pymysql.constants import CLIENT
 
 from crdtmesh.common.database_urls import DatabaseUrl, ServerAddress
 from crdtmesh.persistence.errors import StoreUnreachable
 from crdtmesh.persistence.sql.connection import CONNECT_TIMEOUT_S, IDLE_TIMEOUT_S, REPLY_TIMEOUT_S, Part, Statement
+from crdtmesh.persistence.sql.mariadb_greeting import GREETING_BYTES_MAX, lacks_tls
 
 # The server's default mode may truncate data silently, or replace InnoDB by an engine without transactions.
 _SESSION: Final = "SET sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION', time_zone = '+00:00'"
@@ -50,12 +53,7 @@ class MariadbConnection:
 
     def _connect(self, url: DatabaseUrl, address: ServerAddress, password: str) -> None:
         try:
-            try:
-                self._connection = _connected(url, address, password, _tls_context(url))
-            except pymysql.OperationalError as error:
-                if error.args[0] != CR.CR_SSL_CONNECTION_ERROR or url.options.get("sslmode", "prefer") != "prefer":
-                    raise
-                self._connection = _connected(url, address, password, None)  # the server has no TLS
+            self._connection = _connected(url, address, password)
         except (pymysql.Error, OSError) as error:
             raise StoreUnreachable(_message(error)) from None
         self._cursor = self._connection.cursor()
@@ -125,8 +123,17 @@ class MariadbConnection:
 
     def unsafe_setting(self) -> str:
         """See `Connection.unsafe_setting`."""
-        [(flushes,)] = self.query("SELECT @@innodb_flush_log_at_trx_commit")
-        return f"innodb_flush_log_at_trx_commit = {flushes}" if flushes in (0, 2) else self._asynchronous_fallback()
+        return " and ".join(filter(None, (self._unsynced_commits(), self._asynchronous_fallback())))
+
+    def _unsynced_commits(self) -> str:
+        """Returns a setting with which a power failure can undo a commit; empty if there is none."""
+        [(flushes, has_binary_log, syncs)] = self.query(
+            "SELECT @@innodb_flush_log_at_trx_commit, @@log_bin, @@sync_binlog"
+        )
+        if flushes in (0, 2):
+            return f"innodb_flush_log_at_trx_commit = {flushes}"
+        # With a binary log, level 1 syncs only the prepared transaction. Recovery rolls it back if that log lacks it.
+        return f"sync_binlog = {syncs}" if flushes == 1 and has_binary_log and syncs != 1 else ""
 
     def _asynchronous_fallback(self) -> str:
         """Returns a setting that lets semi-synchronous replication commit without a replica; empty if there is none."""
@@ -144,17 +151,53 @@ class MariadbConnection:
             self._connection.close()
 
 
-def _connected(
+def _connected(url: DatabaseUrl, address: ServerAddress, password: str) -> "pymysql.Connection[Any]":
+    """Logs in with a single handshake.
+
+    Trying TLS first would abort a handshake with a server that has none. MariaDB blocks a machine after 100 of those
+    without a login in between, which a node with an outdated password reaches in half a minute.
+    """
+    tls = _tls_context(url)
+    with contextlib.ExitStack() as on_failure:
+        sock = on_failure.enter_context(_open_socket(url, address))
+        sock.settimeout(REPLY_TIMEOUT_S)
+        is_optional = url.options.get("sslmode", "prefer") == "prefer"
+        if is_optional and lacks_tls(sock.recv(GREETING_BYTES_MAX, socket.MSG_PEEK)):
+            tls = None
+        connection = _unconnected(url, address, password, tls)
+        connection.connect(sock)
+        on_failure.pop_all()
+    return connection
+
+
+def _open_socket(url: DatabaseUrl, address: ServerAddress) -> socket.socket:
+    host, path = address.host or "localhost", url.options.get("unix_socket")
+    timeout_s = int(url.options.get("connect_timeout", CONNECT_TIMEOUT_S))
+    with contextlib.ExitStack() as on_failure:
+        try:
+            if sys.platform != "win32" and path:
+                sock = on_failure.enter_context(socket.socket(socket.AF_UNIX))
+                sock.settimeout(timeout_s)
+                sock.connect(path)
+            else:
+                sock = on_failure.enter_context(socket.create_connection((host, address.port), timeout_s))
+                sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+        except OSError as error:
+            raise StoreUnreachable(f"can't connect to the server on {path or host!r} ({error})") from None
+        on_failure.pop_all()
+    return sock
+
+
+def _unconnected(
     url: DatabaseUrl, address: ServerAddress, password: str, tls: ssl.SSLContext | None
 ) -> "pymysql.Connection[Any]":
     return pymysql.connect(
+        defer_connect=True,
         host=address.host or "localhost",
-        port=address.port,
-        unix_socket=url.options.get("unix_socket"),
         database=url.database,
         user=url.user or None,
         password=password.encode(),  # PyMySQL would encode a text as Latin-1
-        connect_timeout=int(url.options.get("connect_timeout", CONNECT_TIMEOUT_S)),
         read_timeout=REPLY_TIMEOUT_S,
         write_timeout=REPLY_TIMEOUT_S,
         autocommit=True,

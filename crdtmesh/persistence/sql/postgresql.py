@@ -2,6 +2,10 @@
 
 Behind a connection pooler, each transaction may run in another server session, which other applications use too. The
 connection then leaves nothing in the session: it prepares no statements, and sends its settings with each transaction.
+
+A writer's transaction locks the store's row, and the server's idle timeout frees it if the writer's machine dies. That
+timeout is off between the messages Parse and Bind, so a statement's data must be in the first message that the server
+waits for: a simple query behind a pooler, and otherwise the Bind of a statement that is already prepared.
 """
 
 # The driver is optional, so types are also checked where it is not installed.
@@ -82,6 +86,7 @@ class PostgresqlConnection:
             raise StoreUnreachable(_message(error)) from None
         self._cursor = self._connection.cursor()
         self._local_settings = ""
+        self._is_writer = False
         self._cancelled_waits: list[str] = []
         self._connection.add_notice_handler(partial(_record_cancelled_wait, self._cancelled_waits))
         try:
@@ -112,14 +117,19 @@ class PostgresqlConnection:
     def _run(self, sql: str, parameters: Sequence[Any], *, is_binary: bool) -> psycopg.Cursor[Any]:
         cursor = self._cursor
         try:
-            if self._local_settings and self._connection.info.transaction_status is TransactionStatus.IDLE:
+            is_idle = self._connection.info.transaction_status is TransactionStatus.IDLE
+            if self._local_settings and is_idle:
                 # The statements of one message share a transaction, which a BEGIN among them keeps open. Only the
                 # client can bind the parameters of such a message.
                 cursor = psycopg.ClientCursor(self._connection).execute(self._local_settings + sql, parameters or None)
                 while cursor.nextset():
                     pass
-            else:
+            elif is_idle or not (self._is_writer and parameters):
                 cursor.execute(sql, parameters or None, binary=is_binary)
+            elif self._is_pooled:
+                cursor = psycopg.ClientCursor(self._connection).execute(sql, parameters)
+            else:
+                cursor.execute(sql, parameters, binary=is_binary, prepare=True)
         except psycopg.Error as error:
             raise StoreUnreachable(_message(error)) from None
         if self._cancelled_waits:
@@ -167,6 +177,7 @@ class PostgresqlConnection:
             "client_min_messages": "warning",  # for `_record_cancelled_wait`
         }
         self._set(settings)
+        self._is_writer = True
 
     def unsafe_setting(self) -> str:
         """See `Connection.unsafe_setting`."""
