@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"os"
 	"sync"
@@ -19,8 +20,6 @@ const (
 	// Bounds of the random pause after an attempt to acquire the lock has failed with an error.
 	lockRetryMin = 50 * time.Millisecond
 	lockRetryMax = 500 * time.Millisecond
-
-	lockReleaseTimeout = 2 * time.Second
 
 	lockMovePause = 50 * time.Millisecond // before retrying a renewal at the next address
 )
@@ -71,7 +70,9 @@ func (m *Mesh) Lock(ctx context.Context, system, name string, work func(ctx cont
 	defer func() { // also when the work panics
 		stop()
 		if lost := <-ended; lost == nil {
-			held.release(ctx)
+			if failure := held.release(ctx); failure != nil {
+				slog.Warn("crdtmesh: a lock may stay taken until its TTL ends, because its release failed", "lock", held.name, "reason", failure)
+			}
 		} else if err == nil || errors.Is(err, context.Canceled) {
 			err = lost
 		}
@@ -124,7 +125,7 @@ func (l *lock) take(ctx context.Context, queue *lockQueue) (token uint64, until 
 			}
 			if waiting.Err() != nil || l.entry.mesh.isClosed() {
 				if !maybeSince.IsZero() {
-					l.release(ctx)
+					_ = l.release(ctx)
 				}
 				return 0, until, err
 			}
@@ -193,8 +194,9 @@ func holderOf(value any) any {
 }
 
 // release releases the lock. If that fails, the lock becomes free when its TTL expires.
-func (l *lock) release(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lockReleaseTimeout)
-	defer cancel()
-	_, _ = l.write(ctx, l.me, nil)
+func (l *lock) release(ctx context.Context) error {
+	return l.entry.mesh.releases.run(ctx, func(ctx context.Context) error {
+		_, err := l.write(ctx, l.me, nil)
+		return err
+	})
 }

@@ -1,6 +1,13 @@
 package crdtmesh
 
-import "testing"
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
 
 func TestTheNextAddressFollowsTheOneThatIsConnected(t *testing.T) {
 	a, b := &connection{address: "a"}, &connection{address: "b"}
@@ -11,5 +18,34 @@ func TestTheNextAddressFollowsTheOneThatIsConnected(t *testing.T) {
 	mesh.current = nil
 	if mesh.after(nil) != a {
 		t.Errorf("expected the first address where none is connected")
+	}
+}
+
+func TestReleasesEndOnlyAfterTwoSecondsWithoutASuccess(t *testing.T) {
+	for _, each := range []struct {
+		latency, total time.Duration
+		released       int64
+	}{{time.Second, 8 * time.Second, 1000}, {time.Hour, 2 * time.Second, 0}} {
+		synctest.Test(t, func(t *testing.T) {
+			var releases lockReleases
+			var released atomic.Int64
+			var group sync.WaitGroup
+			release := func(ctx context.Context) error {
+				pause(ctx, each.latency)
+				return ctx.Err()
+			}
+			beganAt := time.Now()
+			for range 1000 {
+				group.Go(func() {
+					if releases.run(t.Context(), release) == nil {
+						released.Add(1)
+					}
+				})
+			}
+			group.Wait()
+			if released.Load() != each.released || time.Since(beganAt) != each.total {
+				t.Errorf("expected %d in %v, got %d in %v", each.released, each.total, released.Load(), time.Since(beganAt))
+			}
+		})
 	}
 }

@@ -12,8 +12,8 @@ therefore retried at the next address. `lock_queue` orders the programs that wai
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import itertools
+import logging
 import math
 import os
 import random
@@ -27,6 +27,7 @@ from crdtmesh.common.durations import Duration, seconds
 from crdtmesh.common.lock_tickets import KEY_PREFIX
 from crdtmesh.sdk.errors import CallError, InvalidRequest, LockLost, LockTaken
 from crdtmesh.sdk.handles.lock_queue import LockQueue, Watch, is_refusal
+from crdtmesh.sdk.handles.lock_releases import LockReleases
 from crdtmesh.sdk.transport import in_process
 
 if TYPE_CHECKING:
@@ -36,6 +37,8 @@ if TYPE_CHECKING:
 from crdtmesh.sdk.transport.unary import Unary
 
 __all__ = ["KEY_PREFIX", "TTL_S", "TTL_S_MIN", "Lock"]
+
+log = logging.getLogger("crdtmesh.sdk")
 
 TTL_S: Final = 15.0
 
@@ -52,8 +55,6 @@ _RETRY_S_MAX: Final = 0.5
 _MOVE_S: Final = 0.05
 """Pause before a renewal is retried at the next address. It avoids a busy loop if all nodes are down."""
 
-_RELEASE_S: Final = 2.0
-
 _RANDOM: Final = random.SystemRandom()  # it has no state that a fork or a simulated run could inherit
 
 
@@ -67,6 +68,7 @@ class Lock:
         others: returns an endless iterator of clients that cycles through the addresses.
         watch: opens the watch that wakes a waiter.
         node: calls the node, which then runs the queue if it can.
+        releases: shared by the locks of one client.
 
     Attributes:
         token: the fencing token; 0 until the lock is acquired.
@@ -85,6 +87,7 @@ class Lock:
         others: Callable[[], Iterator[StateClient]] | None = None,
         watch: Watch | None = None,
         node: Unary | None = None,
+        releases: LockReleases | None = None,
     ) -> None:
         ttl_s = seconds("ttl", ttl)
         if ttl_s < TTL_S_MIN:
@@ -97,6 +100,7 @@ class Lock:
         self._me = f"{place or _own_place()}/{rng.getrandbits(64):016x}"
         self._watch = watch
         self._node = node
+        self._releases = releases or LockReleases()
         self._is_taking = False
         self._leaving_queue: asyncio.Task[None] | None = None
         # The end of the lease on the event loop's clock, and on the monotonic clock. The second is for `check`, because
@@ -317,9 +321,9 @@ class Lock:
 
     async def _release(self) -> None:
         """Releases the lock. If that fails, the lock becomes free when its ttl expires."""
-        with contextlib.suppress(CallError, TimeoutError):
-            async with asyncio.timeout(_RELEASE_S):
-                await self._write(self._me, None)
+        reason = await self._releases.run(lambda: self._write(self._me, None))
+        if reason is not None and self.token:  # a failure to acquire the lock is reported by its own error
+            log.warning("lock %s may stay taken until its ttl ends, because its release failed: %s", self, reason)
 
 
 def _own_place() -> str:

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import abc
 from collections.abc import AsyncGenerator, Iterator
+from functools import cached_property
 from typing import TYPE_CHECKING, Any, Generic, Literal, TypeAlias, TypeVar, Unpack
 
 from crdtmesh.common.durations import Duration
 from crdtmesh.sdk.handles import types
 from crdtmesh.sdk.handles.base import HandleOptions
+from crdtmesh.sdk.handles.lock_releases import LockReleases
 from crdtmesh.sdk.handles.locks import TTL_S, Lock
 from crdtmesh.sdk.live.any_class import T
 from crdtmesh.sdk.modes import ANY_CLASS, Runner
@@ -51,6 +53,10 @@ class Handles(abc.ABC, Generic[Mode]):
     def _watch_register(self, system: str, key: str) -> AsyncGenerator[Any, None]:
         """Yields the `WatchEvent`s of a register without delay, asynchronously even on the blocking client."""
 
+    @cached_property
+    def _lock_releases(self) -> LockReleases:
+        return LockReleases()
+
     def lock(self, system: str, name: str, *, ttl: Duration = TTL_S, wait: Duration | None = None) -> Lock:
         """Returns a lock for one use: `async with client.lock("shops", "stocktaking") as token:`, or `with`.
 
@@ -80,6 +86,7 @@ class Handles(abc.ABC, Generic[Mode]):
             others=self._others,
             watch=self._watch_register,
             node=state._unary,
+            releases=self._lock_releases,
         )
 
     def counter(

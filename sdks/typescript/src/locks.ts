@@ -4,12 +4,13 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { milliseconds, TIMER_MS_MAX } from './durations.js'
 import { MeshError, notApplied } from './errors.js'
 import { isRefusal, LockQueue } from './lock-queue.js'
+import { LockReleases } from './lock-releases.js'
+import { describe, warn } from './logging.js'
 import type { StateEntry, Swapped } from './state.js'
 
 const TTL_S = 15
 const TTL_S_MIN = 1 // fits three renewals, each with a round trip and a disk write on a majority
 const RENEWALS = 3 // per ttl, which leaves time to retry a failed renewal
-const RELEASE_S = 2
 const MOVE_MS = 50 // pause before retrying a renewal at the next address
 
 // Bounds of the random pause after an attempt to acquire the lock has failed with an error.
@@ -152,7 +153,13 @@ class Holder {
 
   /** Releases the lock. If that fails, the lock becomes free when its ttl expires. */
   async release(): Promise<void> {
-    await this.entry.compareAndSet(this.#me, null, { timeout: RELEASE_S }).catch(() => undefined)
+    try {
+      await LockReleases.of(this.entry.mesh).run((timeout) => this.entry.compareAndSet(this.#me, null, { timeout }))
+    } catch (reason) {
+      if (!this.#until) return // a failure to acquire the lock is reported by its own error
+      const fields = { lock: this.#name, reason: describe(reason) }
+      warn('a lock may stay taken until its ttl ends, because its release failed', fields)
+    }
   }
 
   get #name(): string {

@@ -5,6 +5,7 @@ import { test } from 'node:test'
 import { setImmediate as next } from 'node:timers/promises'
 import { MeshError } from '../dist/errors.js'
 import { withLock } from '../dist/locks.js'
+import { setLogger } from '../dist/logging.js'
 import { StateEntry } from '../dist/state.js'
 import { toData } from '../dist/values.js'
 
@@ -62,3 +63,33 @@ test('a lock is renewed at the next address when its node says nothing', async (
   assert.equal(asked[0], 'a')
   assert.deepEqual([...new Set(asked.slice(1))], ['b'])
 })
+
+for (const { node, costMs, freed, totalMs } of [
+  { node: 'busy', costMs: 10, freed: 1_000, totalMs: 10_000 },
+  { node: 'silent', costMs: 60_000, freed: 0, totalMs: 2_000 },
+]) {
+  test(`releases at a ${node} node end only after two seconds without a success`, async (t) => {
+    let nowMs = 0
+    let released = 0
+    t.mock.method(performance, 'now', () => nowMs)
+    const warn = t.mock.fn()
+    setLogger({ warn })
+    t.after(() => setLogger())
+    const entry = {
+      key: 'lock/device',
+      mesh: { ask: async () => ({ found: false }) },
+      async compareAndSet(_, value, { timeout }) {
+        if (value !== null) return { applied: true, value, version: 1 }
+        const lateAt = nowMs + timeout * 1_000
+        await next()
+        nowMs = Math.min(nowMs + costMs, lateAt)
+        if (nowMs === lateAt) throw new MeshError('timeout', 'unknown', 'the node did not answer in time')
+        released++
+      },
+    }
+    await Promise.all(Array.from({ length: 1_000 }, () => withLock(entry, () => {}, { ttl: 600 })))
+    assert.equal(released, freed)
+    assert.equal(nowMs, totalMs)
+    assert.equal(warn.mock.callCount(), 1_000 - freed)
+  })
+}

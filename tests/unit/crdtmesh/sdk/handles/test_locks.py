@@ -13,6 +13,7 @@ import pytest
 
 from crdtmesh.sdk.errors import CallTimeout, ConnectionLost, Forbidden, LockLost, LockTaken
 from crdtmesh.sdk.handles import locks
+from crdtmesh.sdk.handles.lock_releases import LockReleases
 from crdtmesh.sdk.handles.locks import Lock
 from crdtmesh.sdk.state import StateClient
 from crdtmesh.wire import values
@@ -521,3 +522,32 @@ def test_lock_object_can_be_tried_again_after_it_was_taken(run: Callable[[Any], 
             return token
 
     assert 0 < run(story())
+
+
+@pytest.mark.parametrize(
+    ("cost_s", "freed", "total_s"),
+    [(0.012, 200, 2.4), (0.021, 200, 6), (60, 0, 2)],
+    ids=["busy", "retried", "silent"],
+)
+def test_releases_end_only_after_two_seconds_without_a_success(run, caplog, cost_s, freed, total_s) -> None:
+    node, releases = asyncio.Lock(), LockReleases()
+
+    class BusyRegister(Register):
+        async def __call__(self, *arguments: Any, **options: Any) -> Any:
+            if self.value is not None:
+                async with node:
+                    await asyncio.sleep(cost_s)
+            return await super().__call__(*arguments, **options)
+
+    async def hold(register: Register) -> None:
+        async with register.lock(ttl=600, wait=0, releases=releases):
+            pass
+
+    async def story() -> float:
+        await asyncio.gather(*map(hold, registers))
+        return asyncio.get_running_loop().time()
+
+    registers = [BusyRegister() for _ in range(200)]
+    assert run(story()) < total_s + 0.01
+    assert freed == sum(register.value is None for register in registers)
+    assert 200 - freed == caplog.text.count("may stay taken")
