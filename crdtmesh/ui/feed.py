@@ -9,7 +9,7 @@ If a system is too large to watch, its only `state` event has the kind "refused"
 A reader that requests batches gets all queued events as one message, `event: batch` with a list of [name, content],
 because a browser spends a tenth of a millisecond on each message, regardless of its size.
 
-The id of an event holds the watch tokens of all nodes, so a browser that reconnects (`Last-Event-ID`) gets the events
+The id of an event holds the watch cursors of all nodes, so a browser that reconnects (`Last-Event-ID`) gets the events
 that it missed instead of a snapshot. For a slow reader, changes of the same key are coalesced, so no backlog grows
 here.
 """
@@ -173,7 +173,7 @@ async def _follow(name: str, source: Source, watched: Watched, token: str, queue
         try:
             async with contextlib.aclosing(source.watch(system, key, token=token)) as events:
                 async for event in events:
-                    token = event.token
+                    token = event.cursor
                     told = views.event(event)
                     if event.change is not None and event.value is None:
                         # The first changes after a resume token carry no full value, and the reader may lack it.

@@ -130,6 +130,7 @@ async def test_the_command_prints_lines_of_json_and_a_watch_ends_with_its_client
             await client.state.update("test", "stock", "PNCounter", Operation("increment", (5,)))
             line = json.loads(await asyncio.wait_for(process.stdout.readline(), 20))
             assert ("changed", "test", "stock", 5) == (line["event"], line["system"], line["key"], line["value"])
+            assert line["token"] == line["cursor"]
         finally:
             process.kill()
             await process.wait()

@@ -33,7 +33,13 @@ if TYPE_CHECKING:
     show_default=True,
     help="Batch changes for this many milliseconds; 0 sends each immediately.",
 )
-@click.option("--resume", "token", default="", metavar="TOKEN", help="Resume after the event with this token.")
+@click.option(
+    "--resume",
+    "token",
+    default="",
+    metavar="TOKEN",
+    help="Resume after the event with this `cursor` or `token` of the JSON output.",
+)
 @client_command
 async def command(
     client: Client,
@@ -94,7 +100,7 @@ def _plain(event: WatchEvent) -> dict[str, Any]:
         fields["lagged"] = True
     if event.is_expired:
         fields["expired"] = True
-    return {**fields, "token": event.token}
+    return {**fields, "token": event.token, "cursor": event.cursor}
 
 
 async def _line(event: WatchEvent, messages: MessageFields) -> str:

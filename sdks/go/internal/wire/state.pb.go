@@ -1341,7 +1341,9 @@ type WatchStateRequest struct {
 	// The token of the last message that the reader received; empty for a new watch.
 	ResumeToken string `protobuf:"bytes,6,opt,name=resume_token,json=resumeToken,proto3" json:"resume_token,omitempty"`
 	// Send only new values, without old values or differences. The node then keeps no values for this watch.
-	Latest        bool `protobuf:"varint,7,opt,name=latest,proto3" json:"latest,omitempty"`
+	Latest bool `protobuf:"varint,7,opt,name=latest,proto3" json:"latest,omitempty"`
+	// Send the pending changes shard by shard, and set `continues`. Nodes up to version 0.9.0 ignore it.
+	WholeUpdates  bool `protobuf:"varint,8,opt,name=whole_updates,json=wholeUpdates,proto3" json:"whole_updates,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1436,6 +1438,13 @@ func (x *WatchStateRequest) GetLatest() bool {
 	return false
 }
 
+func (x *WatchStateRequest) GetWholeUpdates() bool {
+	if x != nil {
+		return x.WholeUpdates
+	}
+	return false
+}
+
 type isWatchStateRequest_Selection interface {
 	isWatchStateRequest_Selection()
 }
@@ -1461,7 +1470,10 @@ type WatchStateResponse struct {
 	SnapshotComplete bool   `protobuf:"varint,3,opt,name=snapshot_complete,json=snapshotComplete,proto3" json:"snapshot_complete,omitempty"`
 	ResumeToken      string `protobuf:"bytes,4,opt,name=resume_token,json=resumeToken,proto3" json:"resume_token,omitempty"`
 	// In the first message: a warning to show to the user, such as that the system is remote and the watch is not.
-	Warning       string `protobuf:"bytes,5,opt,name=warning,proto3" json:"warning,omitempty"`
+	Warning string `protobuf:"bytes,5,opt,name=warning,proto3" json:"warning,omitempty"`
+	// With `whole_updates`: an atomic update may continue in the next message, so hold these changes back until a message
+	// without this flag. A message with it may have an empty `resume_token`.
+	Continues     bool `protobuf:"varint,6,opt,name=continues,proto3" json:"continues,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1529,6 +1541,13 @@ func (x *WatchStateResponse) GetWarning() string {
 		return x.Warning
 	}
 	return ""
+}
+
+func (x *WatchStateResponse) GetContinues() bool {
+	if x != nil {
+		return x.Continues
+	}
+	return false
 }
 
 type StateChange struct {
@@ -1989,7 +2008,7 @@ const file_crdtmesh_v1_state_proto_rawDesc = "" +
 	"\x06ttl_ms\x18\x06 \x01(\x04R\x05ttlMs\"`\n" +
 	"\x11AwaitLockResponse\x123\n" +
 	"\aattempt\x18\x01 \x01(\v2\x19.crdtmesh.v1.SwapResponseR\aattempt\x12\x16\n" +
-	"\x06ticket\x18\x02 \x01(\tR\x06ticket\"\xeb\x01\n" +
+	"\x06ticket\x18\x02 \x01(\tR\x06ticket\"\x90\x02\n" +
 	"\x11WatchStateRequest\x12\x16\n" +
 	"\x06system\x18\x01 \x01(\tR\x06system\x12\x12\n" +
 	"\x03key\x18\x02 \x01(\tH\x00R\x03key\x12\x18\n" +
@@ -1998,15 +2017,17 @@ const file_crdtmesh_v1_state_proto_rawDesc = "" +
 	"\vinterval_ms\x18\x05 \x01(\rH\x01R\n" +
 	"intervalMs\x88\x01\x01\x12!\n" +
 	"\fresume_token\x18\x06 \x01(\tR\vresumeToken\x12\x16\n" +
-	"\x06latest\x18\a \x01(\bR\x06latestB\v\n" +
+	"\x06latest\x18\a \x01(\bR\x06latest\x12#\n" +
+	"\rwhole_updates\x18\b \x01(\bR\fwholeUpdatesB\v\n" +
 	"\tselectionB\x0e\n" +
-	"\f_interval_ms\"\xf8\x01\n" +
+	"\f_interval_ms\"\x96\x02\n" +
 	"\x12WatchStateResponse\x12D\n" +
 	"\x0fsnapshot_begins\x18\x01 \x01(\x0e2\x1b.crdtmesh.v1.SnapshotReasonR\x0esnapshotBegins\x122\n" +
 	"\achanges\x18\x02 \x03(\v2\x18.crdtmesh.v1.StateChangeR\achanges\x12+\n" +
 	"\x11snapshot_complete\x18\x03 \x01(\bR\x10snapshotComplete\x12!\n" +
 	"\fresume_token\x18\x04 \x01(\tR\vresumeToken\x12\x18\n" +
-	"\awarning\x18\x05 \x01(\tR\awarning\"\xa3\x03\n" +
+	"\awarning\x18\x05 \x01(\tR\awarning\x12\x1c\n" +
+	"\tcontinues\x18\x06 \x01(\bR\tcontinues\"\xa3\x03\n" +
 	"\vStateChange\x121\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1d.crdtmesh.v1.StateChange.KindR\x04kind\x12'\n" +
 	"\x03key\x18\x02 \x01(\v2\x15.crdtmesh.v1.StateKeyR\x03key\x12(\n" +

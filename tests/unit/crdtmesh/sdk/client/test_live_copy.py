@@ -10,7 +10,6 @@ import pytest
 
 from crdtmesh.common.state_versions import versioned_url
 from crdtmesh.sdk import LiveCopy, evolves
-from crdtmesh.sdk.actors.advice import warn_once
 from crdtmesh.sdk.client import live_feed
 from crdtmesh.sdk.errors import CallTimeout, ConnectionLost, InvalidRequest, LimitReached
 from crdtmesh.sdk.modes import ANY_CLASS
@@ -36,8 +35,10 @@ class OldNode:
             self, None, state_pb2.WatchStateRequest(system="shop"), parent="", of=of, timeout_s=timeout_s, **options
         )
 
-    def send(self, entries, *, begins=False, completes=False, type_name="LWWRegister"):
-        response = state_pb2.WatchStateResponse(snapshot_begins=int(begins), snapshot_complete=completes)
+    def send(self, entries, *, begins=False, completes=False, continues=False, type_name="LWWRegister"):
+        response = state_pb2.WatchStateResponse(
+            snapshot_begins=int(begins), snapshot_complete=completes, continues=continues
+        )
         for key, value in entries.items():
             kind = "DELETED" if value is None else "CHANGED"
             change = response.changes.add(kind=kind, key={"key": key, "type": type_name})
@@ -258,13 +259,18 @@ async def test_class_without_upcasters_reads_a_migrated_state_only_if_all_its_fi
             copy.get("renamed")
 
 
-async def test_full_batch_of_changes_causes_a_warning_and_a_snapshot_does_not(caplog):
-    warn_once.cache_clear()
-    node = OldNode()
-    keys = [f"key-{number}" for number in range(1_024)]
-    node.snapshot(dict.fromkeys(keys, 1))
-    async with node.live():
-        assert "full batch" not in caplog.text
-        node.send(dict.fromkeys(keys, 2))
+async def test_changes_are_held_back_while_an_update_continues_and_dropped_with_their_connection(node):
+    node.snapshot({"a": 1, "b": 1})
+    async with node.live() as copy:
+        node.send({"a": 2}, continues=True)
         await node.responses.join()
-        assert "full batch" in caplog.text
+        assert {"a": 1, "b": 1} == dict(copy)
+        node.send({"b": 2})
+        node.send({"c": 3}, continues=True)
+        node.responses.put_nowait(ConnectionLost("gone"))
+        node.send({"a": 4}, begins=True, completes=True, continues=True)
+        await node.responses.join()
+        assert {"a": 2, "b": 2} == dict(copy)
+        node.send({})
+        await node.responses.join()
+        assert {"a": 4} == dict(copy)

@@ -15,7 +15,6 @@ from google.protobuf.any_pb2 import Any as AnyMessage
 from hypothesis import assume, given
 from hypothesis import strategies as st
 
-from crdtmesh.sdk.actors.advice import warn_once
 from crdtmesh.sdk.client.answer_watch import watched
 from crdtmesh.sdk.client.watch import MapChange, SetChange, WatchEvent, _events, _Shown, watch_events
 from crdtmesh.sdk.errors import NodeDraining
@@ -224,14 +223,33 @@ async def test_failure_is_delivered_after_earlier_changes() -> None:
     messages.close()
 
 
-@pytest.mark.parametrize(("count", "warns"), [(1, False), (2, True)])
-async def test_resumed_watch_warns_if_its_first_batch_may_repeat_events(count, warns, caplog) -> None:
-    warn_once.cache_clear()
-    _, batch = numbered([[stock(0, 1), prices({}, {"a": 1})][:count]])
-    request = state_pb2.WatchStateRequest(resume_token="0")
-    async with aclosing(watch_events(AsyncMock(return_value=Call([batch])), request)) as events:
-        assert 1 == (await anext(events)).value
-    assert warns == ("repeats them" in caplog.text)
+async def events_after(cursor: str, responses: Sequence[Any], count: int) -> list[WatchEvent]:
+    async def open_call(request: Any, _: object) -> Call:
+        return Call(responses[int(request.resume_token) + 1 :])
+
+    async with aclosing(watch_events(open_call, state_pb2.WatchStateRequest(resume_token=cursor))) as events:
+        return [await anext(events) for _ in range(count)]
+
+
+@pytest.mark.parametrize("batches", [1, 3, 20], ids=["one batch", "several", "merged"])
+async def test_cursor_of_each_event_resumes_exactly_after_it(batches, monkeypatch) -> None:
+    async def take_all(self: Any) -> list[Any]:
+        return [await self._read() for _ in range(batches)]
+
+    responses = numbered([[stock(n, n + 1), prices({}, {f"{n}": 1}), items(set(), {n})] for n in range(batches)])
+    with monkeypatch.context() as patch:
+        patch.setattr(ReadCoalescer, "take", take_all)
+        events = await events_after("0", responses, 3 if batches == 20 else 3 * batches)
+    for seen, event in enumerate(events, 1):
+        rest = await events_after(event.cursor, responses, len(events) - seen)
+        assert events[seen:] == rest
+        assert [each.cursor for each in events[seen:]] == [each.cursor for each in rest]
+
+
+async def test_cursor_skips_nothing_of_a_new_snapshot() -> None:
+    snapshot, batch = numbered([[stock(0, 1), prices({}, {"a": 1})]])
+    [event] = await events_after("0", [snapshot, batch], 1)
+    assert ["snapshot", "complete"] == [each.kind for each in await events_after(event.cursor, [snapshot] * 2, 2)]
 
 
 def test_reader_that_edits_a_map_does_not_change_later_values() -> None:
