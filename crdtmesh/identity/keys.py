@@ -80,6 +80,31 @@ def read_rotation(path: Path) -> str:
     return "" if found is None else found[1]
 
 
+def used_mark(keys: Sequence[bytes]) -> str:
+    """The comment that records that the step `use` has produced this list. Any change of the keys outdates it."""
+    return f"# used {' '.join(map(key_id, keys))}"
+
+
+def is_marked_used(path: Path, keys: Sequence[bytes]) -> bool:
+    """Whether a valid key file has the `used_mark` of these keys."""
+    return used_mark(keys) in decode(read_secret(path)).splitlines()
+
+
+def with_first(keys: Sequence[bytes], wanted_id: str) -> list[bytes]:
+    """Returns the keys in their cyclic order, beginning with the one that has this id. That can undo the step `use`.
+
+    Raises:
+        IdentityError: no key has this id.
+    """
+    ids = [key_id(key) for key in keys]
+    wanted_id = wanted_id.strip().lower()
+    if wanted_id not in ids:
+        # Never quote the text, because it may be the key itself.
+        raise IdentityError(f"--key: expected the id of one of this file's keys: {', '.join(ids)}")
+    first = ids.index(wanted_id)
+    return [*keys[first:], *keys[:first]]
+
+
 def key_id(key: bytes) -> str:
     """Eight hexadecimal digits that identify a key without revealing it."""
     return hashlib.blake2b(key, digest_size=4, person=b"crdtmesh-key").hexdigest()

@@ -148,10 +148,40 @@ def test_a_rotation_goes_from_one_node_to_the_next(tmp_path: Path) -> None:
         assert added[1:] == machine.json("keys", "rotate", "remove")["keys"] == machine.json("keys", "list")["keys"]
 
 
-def test_step_use_warns_against_a_repeat(machine: Machine) -> None:
+@pytest.mark.parametrize(
+    ("uses", "remaining"),
+    [
+        ("- -", "new"),
+        ("new new -", "new"),
+        ("- old", "old"),
+        ("- old old", "old"),
+        ("- old - -", "new"),
+        ("old -", "new"),
+    ],
+)
+@pytest.mark.parametrize("added", [1, 2])
+def test_step_use_can_be_repeated_and_undone(machine: Machine, uses: str, remaining: str, added: int) -> None:
     machine.json("keys", "generate")
-    _, new_key = machine.json("keys", "rotate", "add")["keys"]
-    assert f"{new_key} first on every node" in machine.run("keys", "rotate", "use").output
+    for _ in range(added):
+        *_, old, new = machine.json("keys", "rotate", "add")["keys"]
+    ids = {"old": old, "new": new}
+    for name in uses.split():
+        machine.json("keys", "rotate", "use", *(["--key", ids[name]] if name in ids else []))
+    assert [ids[remaining]] == machine.json("keys", "rotate", "remove")["keys"]
+
+
+def test_step_use_takes_a_key_that_was_appended_by_hand(machine: Machine) -> None:
+    machine.json("keys", "generate")
+    for letter in "AB":
+        with (machine.folder / "gossip.keys").open("a") as file:
+            file.write(f"{letter * 32}\n")
+        assert machine.json("keys", "list")["keys"][-1] == machine.json("keys", "rotate", "use")["keys"][0]
+
+
+def test_key_option_needs_the_step_use_and_a_known_id(machine: Machine) -> None:
+    [known] = machine.json("keys", "generate")["keys"]
+    assert known in machine.refused("keys", "rotate", "use", "--key", "")
+    assert "only with the step use" in machine.refused("keys", "rotate", "remove", "--key", known)
 
 
 def test_concurrent_token_commands_do_not_overwrite_each_other(machine: Machine) -> None:
