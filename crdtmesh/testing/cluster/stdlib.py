@@ -199,16 +199,19 @@ _PAIRS: Final = (
 
 
 @contextlib.contextmanager
-def replaced() -> Iterator[WallClock]:
-    """Installs all replacements, and disables the garbage collector, for the block."""
+def replaced(holders: Callable[[], list[Any]] | None = None) -> Iterator[WallClock]:
+    """Installs all replacements, and disables the garbage collector, for the block.
+
+    `holders` returns the objects whose references to the real functions are replaced; by default all objects.
+    """
     with contextlib.ExitStack() as undo:
         undo.callback(random.setstate, random.getstate())
         if gc.isenabled():
             undo.callback(gc.enable)
             gc.disable()  # finalizers schedule callbacks, and would do so at moments that the seed does not decide
         # The way back is a search too, because a module that is imported meanwhile binds the replacements.
-        undo.callback(_rebind, {id(new): real for real, new in _PAIRS})
-        _rebind({id(real): new for real, new in _PAIRS})
+        undo.callback(_rebind, {id(new): real for real, new in _PAIRS}, holders or all_objects)
+        _rebind({id(real): new for real, new in _PAIRS}, holders or all_objects)
         for owner, name, simulated in _METHODS:
             is_inherited = name not in vars(owner)
             real = getattr(owner, name)
@@ -217,9 +220,9 @@ def replaced() -> Iterator[WallClock]:
         yield WallClock(undo.enter_context(time_machine.travel(time.time(), tick=False)))
 
 
-def _rebind(by_id: Mapping[int, object]) -> None:
+def _rebind(by_id: Mapping[int, object], holders: Callable[[], list[Any]]) -> None:
     """Replaces references in modules, default arguments and closures, such as a dataclass's `default_factory`."""
-    for each in _HEAP.holders():
+    for each in holders():
         kind = type(each)
         if kind is types.FunctionType:
             if (defaults := each.__defaults__) and not by_id.keys().isdisjoint(map(id, defaults)):
@@ -265,3 +268,8 @@ class _Heap:
 
 
 _HEAP: Final = _Heap()
+
+
+def all_objects() -> list[Any]:
+    """Returns the objects in which `replaced` may have to replace a reference, also if the program has frozen them."""
+    return _HEAP.holders()
