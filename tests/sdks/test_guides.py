@@ -1,5 +1,6 @@
 """The guides to Go and TypeScript build a service from `crdtmesh new --contract`, which `--host-command` runs."""
 
+import base64
 import json
 import re
 import shlex
@@ -11,6 +12,7 @@ import pytest
 from tests.e2e.cli import eventually
 from tests.e2e.conftest import Nodes
 from tests.e2e.watch import have_ended
+from tests.sdks.generated_schemas import check_schemas
 from tests.sdks.toolchains import ROOT, require, run
 
 
@@ -28,11 +30,15 @@ async def node(page, tmp_path, monkeypatch):
     monkeypatch.setenv("npm_config_audit", "false")
     run(*re.search(r"(?m)^crdtmesh new .*", page)[0].split(), folder=tmp_path)
     project = tmp_path / "inn"
-    shipped = {path: path.read_text() for path in project.glob("**/pb/*")}
+    shipped = {path: path.read_text() for path in project.glob("**/pb/**/*.*")}
     edit(project, page.partition("## Change it")[0])
     build, flags = re.search(r"(.*)\ncrdtmesh up (.*)", page).groups()
     assert re.search(r"ok\s+example.com/inn|pass 2", run("sh", "-c", build, folder=project))
-    assert shipped == {path: path.read_text() for path in shipped}, "the template differs from the generated code"
+    for path, text in shipped.items():
+        if path.name == "crdtmesh-contract.ts":  # it now has the descriptors of the guide's file too
+            assert descriptors_in(text) in descriptors_in(path.read_text())
+        else:
+            assert text == path.read_text(), "the template differs from the generated code"
     assert re.search(r"ExecStart=.* --host-command .*/opt/inn/", (project / "deploy/crdtmesh.service").read_text())
 
     monkeypatch.chdir(project)
@@ -41,6 +47,10 @@ async def node(page, tmp_path, monkeypatch):
         yield await nodes.start("a", *shlex.split(flags))
     finally:
         await nodes.kill()
+
+
+def descriptors_in(text):
+    return base64.b64decode(re.search(r'contract\("(.*)"', text)[1])
 
 
 def edit(project, page):
@@ -127,6 +137,7 @@ async def test_service_answers_is_restarted_is_changed_and_ends_with_its_node(no
     await release_again(node, tmp_path / "inn", page)
     processes = await running_host(node)
     if "```ts" in page:
+        check_schemas(tmp_path / "inn")
         check_typescript_mistakes(tmp_path / "inn")
 
     assert 0 == await node.stop()

@@ -68,7 +68,10 @@ _LANGUAGES: Final = {
             "src/actors.test.ts": "typescript/contract/actors.test.ts.in",
             "src/actors.ts": "typescript/contract/actors.ts.in",
             "package.json": "typescript/contract/package.json.in",
-            "src/pb/guests.ts": "typescript/contract/guests.ts.in",  # what `npm run generate` writes
+            # What `npm run generate` writes.
+            "src/pb/guests.ts": "typescript/contract/guests.ts.in",
+            "src/pb/complete/guests.ts": "typescript/contract/complete.ts.in",
+            "src/pb/crdtmesh-contract.ts": "typescript/contract/crdtmesh-contract.ts.in",
         },
         actors="src/actors.ts",
         command="npm start",
