@@ -304,22 +304,10 @@ actor.nested_event_write
     A projection's handler wrote through `ctx.actor`. If its event is retried after ten minutes, it writes again.
   > Use `ctx.effect(..., keep=True)`, which is committed with the event.
 
-actor.result_not_stored
-    A message was redelivered, and its subscriber had not stored the result. The publisher's reply action gets no value.
-  > Send the result with `ctx.effect(..., keep=True)`, which is committed with the subscriber's turn.
-
-actor.reply_repeated
-    A retried dead letter succeeded. A stateful publisher skips the result if it still has the id of the failure.
-  > Check the publisher's state. Send such results with `ctx.effect(..., keep=True)`.
-
 actor.topic_moved
-    A release has moved a topic to another method. Its waiting messages still need the old method, `action`.
+    A release has moved a topic, but some waiting messages stay with the old method, `action`. The topic now has several
+    methods, or the messages name their method, or version 0.9.0 has stored them.
   > Check the actor's state. Let the old method handle that topic's messages until its backlog is empty.
-
-actor.effects_may_repeat
-    A stateless actor's task uses a `call_id`, and pipes, forwards or is repeated after a crash. A retry can apply its
-    durable effects twice.
-  > Give the actor a state, so that a retry repeats only the pipe or forward.
 
 actor.list_truncated
     A client's list of waiting work ended at 1,000 durable messages, or at 1,000 timers of one node. So did its count.
@@ -347,11 +335,7 @@ actor.ballots_contended
 
 actor.submission_skipped
     A retry of a stateless actor submitted a job again. The job runs under its first id, so a new id names no job.
-  > If the handler uses the id that `submit` returns, choose that id with `job_id=`. Otherwise nothing.
-
-actor.offline_effect
-    A task requested durable work in a partition. If the other side runs the task too, that work can be applied twice.
-  > Check the targets' states after the partition. Request such work from a single-writer actor, or store your own ids.
+  > Upgrade all nodes and the SDK to 1.0.0, or pass the same `job_id=` in each attempt. If you already do, nothing.
 
 actor.shared_event_ids
     Two projections get the same `ctx.operation_id` for an event, so an external service may drop one's requests.
@@ -364,7 +348,7 @@ actor.expiry_stopped
 
 actor.effects_dropped
     `init` or `resolve` has requested calls or messages, which do not run.
-  > Request them in another action or a timer.
+  > Declare the actor with `init_effects=True`, or request them in another action.
 
 actor.given_up
     A handler hung: it did not end long after its deadline. Its turn was abandoned and the actor starts again. This is

@@ -9,7 +9,7 @@ _INTERNAL: Final = {
     "ActorTestKit": {"call"},
     "ChannelMessage": {"kept"},
     "Client": {"unary"},
-    "Context": {"asks", "calls", "journal", "response", "spec", "steps", "surroundings"},
+    "Context": {"asks", "calls", "job_ids", "journal", "response", "spec", "steps", "surroundings"},
     "Lock": {"__init__"},
     "Refused": {"refusal"},
     "Replicas": {"now"},

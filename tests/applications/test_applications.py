@@ -17,20 +17,13 @@ PINNED = {f"pinned-{file.stem}": from_source(file.read_text()) for file in Path(
 APPLICATIONS = DRAWN | PINNED
 
 
-def is_known_fault(name, violation):
-    """reference/known-faults.md: a route without a host is retried at another node. Compiled cores get there."""
-    has_no_host = "the call that it routed to failed: node 'n2' has no host" in violation.text
-    return name == "pinned-584541" and violation.rule == "error_has_a_cause" and has_no_host
-
-
 @pytest.mark.parametrize("name", sorted(APPLICATIONS))
 def test_generated_application_violates_no_rule(name):
     application = APPLICATIONS[name]
     violations, history = judge(application)
-    unknown = [violation for violation in violations if not is_known_fault(name, violation)]
 
-    assert [] == unknown, f"{source(application)}\n{history.story()}"
-    assert history.is_complete or violations  # a run ends early after a violation
+    assert [] == violations, f"{source(application)}\n{history.story()}"
+    assert history.is_complete
 
 
 @pytest.mark.parametrize("regression", REGRESSIONS, ids=lambda each: each.name)

@@ -20,7 +20,7 @@ from crdtmesh.replication.update import Part
 from crdtmesh.runtime.messages import STATE_REPEATED
 from crdtmesh.runtime.origins import Origin
 from crdtmesh.runtime.registry.kernel import Kernel
-from crdtmesh.runtime.registry.records import Turn
+from crdtmesh.runtime.registry.records import Activation, Turn
 from crdtmesh.runtime.state.state_lineage import NO_STAMP, Lineage, stamp
 
 # The longest type URL of a stored result. A host chooses it, and it is usually below 100 characters.
@@ -43,13 +43,18 @@ def results_key(state: EntryKey) -> EntryKey:
     return ids_key(state._replace(key=f"{state.key}{SEPARATOR}results"))
 
 
+def next_stamp(activation: Activation) -> bytes:
+    """Returns the stamp of an activation's next write; `NO_STAMP` if it writes without a ballot."""
+    claim = activation.claim
+    return stamp(claim.ballot_bytes, claim.write_count) if claim.has_ballot else NO_STAMP
+
+
 def to_write(kernel: Kernel, turn: Turn, result: Answer | None) -> tuple[Part, ...]:
     """Returns the records that must be written with a turn's operation id. `result` is None if the turn has a route."""
     activation = turn.activation
     if activation is None or activation.key is None:
         return ()
-    claim = activation.claim
-    written = stamp(claim.ballot_bytes, claim.write_count) if claim.has_ballot else NO_STAMP
+    written = next_stamp(activation)
     parts: list[Part] = []
     if _has_clients_id(turn):
         parts.append(_action_part(kernel, turn, activation.key, written))

@@ -25,6 +25,9 @@ async def require_support(channel: Any, system: System) -> None:
     has_rate = any(action.rate for actor in system.actors.values() for action in actor.actions.values())
     if has_rate and not (await status_of(channel)).knows_rates:
         raise RegistrationRefused(f"the actors of {system.name!r}: rate= needs a node of version 0.5.0")
+    has_init_effects = any(actor.has_init_effects for actor in system.actors.values())
+    if has_init_effects and not (await status_of(channel)).knows_init_effects:
+        raise RegistrationRefused(f"the actors of {system.name!r}: init_effects=True needs a node of version 1.0.0")
 
 
 def warn_of_serial_actors(system: System) -> None:

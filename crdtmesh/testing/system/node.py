@@ -169,7 +169,7 @@ class _Actors(ActorsServicer):
 class _Cluster:
     async def Status(self, request: cluster_pb2.StatusRequest, context: Context) -> cluster_pb2.StatusResponse:  # noqa: N802
         """Reports only what clients check before they use a newer option."""
-        return cluster_pb2.StatusResponse(version=__version__, knows_rates=True)
+        return cluster_pb2.StatusResponse(version=__version__, knows_rates=True, knows_init_effects=True)
 
 
 class _Hosts:

@@ -2,12 +2,10 @@
 
 import pytest
 
-from crdtmesh.common.call_metadata import CALL_ID_METADATA
-from crdtmesh.common.work_tags import WorkTag
 from crdtmesh.runtime.hazards import Hazard, HazardMet
-from crdtmesh.runtime.messages import ONE_WAY_TIMEOUT_MS, CallExtra, TurnEffects
+from crdtmesh.runtime.messages import ONE_WAY_TIMEOUT_MS, TurnEffects
 from crdtmesh.runtime.routing.state_wait import StateWait
-from crdtmesh.runtime.workflow import Broadcast, Invocation, Workflow
+from crdtmesh.runtime.workflow import Broadcast, Workflow
 from tests.unit.crdtmesh.runtime.durable.test_durable_messages import SHOP, keeping
 from tests.unit.crdtmesh.runtime.mesh import ECHO, STOCK, STOCK_KEY, TYPE_URL, Node, definition, link
 from tests.unit.crdtmesh.runtime.state.test_linearizable_registers import Seats
@@ -20,27 +18,6 @@ def hazards(node):
 def request(host, workflow):
     (turn,) = host.take()
     host.answer([(turn.number, TYPE_URL, b"", TurnEffects((), None, workflow))], [])
-
-
-@pytest.mark.parametrize(("second", "warnings"), [(b"task-one", [Hazard.EFFECTS_MAY_REPEAT]), (b"task-two", [])])
-def test_node_warns_if_an_inherited_task_with_a_call_id_has_stored_its_effects_before(second, warnings):
-    node = keeping()
-    host = node.connect(*SHOP)
-    effect = Invocation(
-        ECHO,
-        "echo",
-        TYPE_URL,
-        b"",
-        metadata={CALL_ID_METADATA: "due"},
-        caller=None,
-        is_async=True,
-        templates=(),
-        scheduled_ms=node.wall_ms + 60_000,
-    )
-    for owner in (b"task-one", second):
-        node.call(ECHO, "echo", extra=CallExtra({}, None, work=WorkTag(owner, inherited_ms=node.wall_ms)))
-        request(host, Workflow([effect], None, None))
-    assert warnings == hazards(node)
 
 
 @pytest.mark.parametrize(("timeout_ms", "warnings"), [(ONE_WAY_TIMEOUT_MS, [Hazard.TURN_HELD]), (5_000, [])])

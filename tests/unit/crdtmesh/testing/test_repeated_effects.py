@@ -1,4 +1,4 @@
-"""The warning for a stateless task whose retry may store its durable effects again, and its remedy."""
+"""The retry of a task does not store its durable effects again."""
 
 import pytest
 
@@ -36,13 +36,6 @@ async def count_charges(*, state, call_id):
 
 
 @pytest.mark.slow
-async def test_node_warns_once_of_a_stateless_task_with_a_call_id_and_a_route(caplog):
-    await count_charges(state=None, call_id="deadline")
-    assert 1 == caplog.messages.count("actor.effects_may_repeat")
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize(("state", "call_id"), [(dict, "deadline"), (None, "")])
-async def test_retry_charges_once_with_a_state_or_without_a_call_id(state, call_id, caplog):
+@pytest.mark.parametrize(("state", "call_id"), [(dict, "deadline"), (None, "deadline"), (None, "")])
+async def test_retry_charges_once(state, call_id):
     assert 1 == await count_charges(state=state, call_id=call_id)
-    assert "actor.effects_may_repeat" not in caplog.messages

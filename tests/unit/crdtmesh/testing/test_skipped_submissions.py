@@ -2,6 +2,7 @@
 
 import pytest
 
+from crdtmesh.runtime.state.ancestry import Parent
 from crdtmesh.sdk import Context, Retry, System, action
 from crdtmesh.testing import ActorTestKit
 
@@ -9,9 +10,14 @@ from crdtmesh.testing import ActorTestKit
 @pytest.mark.slow
 @pytest.mark.parametrize("start", ["send", "submit"])
 @pytest.mark.parametrize(
-    ("method", "attempts", "warning_count"), [("submit", 3, 1), ("submit", 1, 0), ("effect", 3, 0)]
+    ("method", "attempts", "is_host_old", "warning_count"),
+    [("submit", 3, True, 1), ("submit", 3, False, 0), ("submit", 1, True, 0), ("effect", 3, True, 0)],
 )
-async def test_node_warns_once_of_a_skipped_submission(start, method, attempts, warning_count, caplog):
+async def test_node_warns_once_of_a_skipped_submission_with_a_random_id(
+    start, method, attempts, is_host_old, warning_count, caplog, monkeypatch
+):
+    if is_host_old:
+        monkeypatch.setattr(Parent, "job_seed", lambda *_: "")
     system = System("shop")
     charges = []
 

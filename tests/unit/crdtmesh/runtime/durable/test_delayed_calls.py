@@ -50,7 +50,7 @@ def test_delayed_call_is_acknowledged_when_on_disk_and_runs_when_due() -> None:
     ((columns,),) = node.turns.values()
     assert ([b"x"], [CallExtra({"trace": "1", OPERATION_METADATA: ANY, SCOPE_METADATA: ""}, STOCK, is_kept=True)]) == (
         columns.payloads,
-        [extra._replace(work=NO_WORK) for _, extra in columns.extras],
+        [extra._replace(work=NO_WORK, job_seed="") for _, extra in columns.extras],
     )
     assert ["echo"] == answer_all(host)
     node.advance(60_000)

@@ -219,11 +219,12 @@ def test_retries_send_a_route_once_its_new_node_is_on_disk(node, first):
     assert [] == remote.take()
 
 
-def test_route_that_found_no_host_of_a_crdt_is_placed_only_by_its_own_node(node):
+def test_route_that_found_no_host_of_a_crdt_is_placed_only_by_its_own_node_in_a_mixed_mesh(node):
     host = node.connect(*FIRST_ACTORS)
     node.call(LIST, "echo", extra=ONCE)
     pipe(host, STOCK)
     peer = Node("b")
+    peer.runtime.gate_1_0.older = ["a"]
     remote = peer.connect(*FIRST_ACTORS, *TARGETS)
     link(node, peer)
     deliver(node, peer)

@@ -1,11 +1,10 @@
-"""A publisher's reply action gets the subscriber's result after a redelivery, or the node warns."""
+"""A publisher's reply action gets the subscriber's result after a redelivery."""
 
 from typing import Any
 from unittest import mock
 
 import pytest
 
-from crdtmesh.engine import reports
 from crdtmesh.runtime.durable.completions import Completions
 from crdtmesh.sdk import Context, PNCounter, Retry, System, action, listens
 from crdtmesh.testing import SimulatedCluster, simulated
@@ -44,13 +43,13 @@ def shop(state: type, outcomes: list[Any]) -> System:
         @listens("orders")
         def ordered(self, ctx: Context, item: str) -> str:
             receipt = book(item)
-            ctx.effect("checkout", "file", receipt, keep=True)  # the remedy that the warnings name
+            ctx.effect("checkout", "file", receipt, keep=True)
             return receipt
 
     return system
 
 
-def check_reply_after_crash(state: type, receipt: str, outage: str, expected: str | None) -> None:
+def check_reply_after_crash(state: type, receipt: str, outage: str) -> None:
     @simulated(shop(state, [receipt]), count=1, seeds=[1])
     async def run(cluster: SimulatedCluster) -> None:
         client = cluster.client()
@@ -62,31 +61,26 @@ def check_reply_after_crash(state: type, receipt: str, outage: str, expected: st
         await cluster.recover()
         await cluster.settle()
         assert [receipt] == await client.invoke("shop", "checkout", "filed")
-        assert [expected] == await client.invoke("shop", "checkout", "replies")
+        assert [receipt] == await client.invoke("shop", "checkout", "replies")
 
     run()
 
 
-@pytest.mark.parametrize(("state", "outage"), [(dict, "1s"), (PNCounter, "1h")])
-def test_small_result_survives_a_crash_before_its_reply_is_stored(state: type, outage: str) -> None:
-    with mock.patch.object(reports.logs, "event") as log:
-        check_reply_after_crash(state, "receipt", outage, expected="receipt")
-    assert "actor.result_not_stored" not in str(log.call_args_list)
-    assert "actor.reply_repeated" not in str(log.call_args_list)
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("state", "size_bytes", "outage"),
+    [(dict, 9, "1s"), (dict, 9, "1h"), (dict, 900_000, "1h"), (PNCounter, 9, "1h"), (PNCounter, 300, "1h")],
+)
+def test_result_survives_a_crash_before_its_reply_is_stored(state: type, size_bytes: int, outage: str) -> None:
+    check_reply_after_crash(state, "r" * size_bytes, outage)
 
 
 @pytest.mark.parametrize(
-    ("state", "size_bytes", "outage"), [(dict, 10, "1h"), (dict, 300, "1s"), (PNCounter, 300, "1s")]
+    ("pause", "outcome", "replies"),
+    [("1s", "receipt", ["failed", "receipt"]), ("1h", "receipt", ["failed", "receipt"]), ("1s", OSError(), ["failed"])],
 )
-def test_node_warns_if_a_redelivery_finds_no_stored_result(state: type, size_bytes: int, outage: str) -> None:
-    with mock.patch.object(reports.logs, "event") as log:
-        check_reply_after_crash(state, "r" * size_bytes, outage, expected=None)
-    assert "actor.result_not_stored" in str(log.call_args_list)
-
-
-@pytest.mark.parametrize(("pause", "replies"), [("1s", ["failed"]), ("1h", ["failed", "receipt"])])
-def test_node_warns_if_a_retried_dead_letter_replies_again(pause: str, replies: list[str]) -> None:
-    @simulated(shop(dict, [ConnectionError(), "receipt"]), count=1, seeds=[1])
+def test_retried_dead_letter_replies_if_it_succeeds(pause: str, outcome: Any, replies: list[str]) -> None:
+    @simulated(shop(dict, [ConnectionError(), outcome]), count=1, seeds=[1])
     async def run(cluster: SimulatedCluster) -> None:
         client = cluster.client()
         await client.invoke("shop", "checkout", "buy")
@@ -95,8 +89,5 @@ def test_node_warns_if_a_retried_dead_letter_replies_again(pause: str, replies: 
         await client.retry_calls(dead_letter.id)
         await cluster.settle()
         assert replies == await client.invoke("shop", "checkout", "replies")
-        assert ["receipt"] == await client.invoke("shop", "checkout", "filed")
 
-    with mock.patch.object(reports.logs, "event") as log:
-        run()
-    assert "actor.reply_repeated" in str(log.call_args_list)
+    run()
