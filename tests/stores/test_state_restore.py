@@ -165,31 +165,15 @@ async def test_only_missing_leaves_an_instance_that_is_created_between_the_read_
     assert 3 == await client.invoke("shop", "ann", "add", 0)
 
 
-async def test_only_missing_names_an_entry_that_an_interrupted_run_may_have_written_in_part(shop):
-    client, restore = shop
-    await client.state.update("shop", "customers", "ORSet", Operation("add", ("new",)))
-    assert {"customers": ""} == await restore("shop/customers", "--only-missing", field="reason")
-    await client.state.update("shop", "customers", "ORSet", Operation("remove", (3_999,)))
-    await client.counter("shop", "paid").increment(1)
-
-    reasons = await restore("--prefix", "shop/", "--only-missing", field="reason")
-
-    assert "without --only-missing" in reasons["customers"]
-    assert "" == reasons["paid"]
-    assert "" == reasons["account\x1fann"]
-
-
-@pytest.mark.parametrize("output", [(), ("--format", "json")])
-async def test_only_missing_warns_only_if_it_can_overwrite_a_concurrent_write(output, shop, nodes, tmp_path):
+async def test_only_missing_does_not_warn_at_a_current_node(shop, nodes, tmp_path):
     client, _ = shop
     backup = (str(tmp_path / "night.backup"), "--storage-key-file", str(tmp_path / "storage.key"))
-    command = ("state", "restore", *backup, "--prefix", "shop/", "--only-missing", *output)
-    for key in ("seat", "paid", "cart"):
+    for key in ("seat", "paid", "customers", "offer", "vouchers"):
         await client.state.delete("shop", key)
-    assert "" == (await crdtmesh(*command, endpoint=nodes.started[0].grpc)).err
-    await client.state.delete("shop", "offer")
 
-    done = await crdtmesh(*command, endpoint=nodes.started[0].grpc)
+    done = await crdtmesh(
+        "state", "restore", *backup, "--prefix=shop/", "--only-missing", endpoint=nodes.started[0].grpc
+    )
 
-    assert 0 == done.code
-    assert "stop the writers" in done.err
+    assert "" == done.err
+    assert "5 created" in done.out

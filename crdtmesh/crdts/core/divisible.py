@@ -34,6 +34,10 @@ class Divisible(abc.ABC):
         """Returns a name for the part that holds an element or a top-level key."""
         return values.encode(key)
 
+    def target_name(self, target: PlainValue) -> bytes | None:
+        """Returns the top-level part that an operation's first argument selects, or None for the whole store."""
+        return self.part_name(target)
+
     def part_key(self, name: bytes) -> PlainValue:
         """Returns the element or top-level key to which a part belongs."""
         return values.decode(name)

@@ -170,6 +170,10 @@ class JsonDocument(Divisible):
         """Returns the name of a top-level key."""
         return name_of((str(key),))
 
+    def target_name(self, target: PlainValue) -> bytes | None:
+        """Returns the name of a path's top-level key."""
+        return self.part_name(target[0]) if isinstance(target, list | tuple) and target else None
+
     def part_key(self, name: bytes) -> PlainValue:
         """Returns the top-level key above a part."""
         return keys_in(name)[0]

@@ -14,6 +14,7 @@ from typing import Any, Final
 
 from crdtmesh.crdts.core import values
 from crdtmesh.crdts.core.base import DataType
+from crdtmesh.crdts.core.conditions import OLDEST_TIME
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.errors import CodecError
 from crdtmesh.crdts.registers.register_lww import Cell, RegisterStore
@@ -127,14 +128,14 @@ def write_without_ballot(store: RegisterStore) -> Cell | None:
     """Returns the latest plain write that is concurrent with a register's linearizable value, or None.
 
     A plain write has no ballot, because its node did not know yet that the register is linearizable. It must be
-    proposed again under a ballot.
+    proposed again under a ballot, unless it has only restored a value that seemed to be missing.
     """
     if len(store) < 2:
         return None
     winner, *others = by_rank(store)
     match decoded(winner):
         case [str(type_url), bytes(), Mapping()] if type_url == LINEARIZABLE_URL:
-            return next((cell for cell in others if not _is_state(decoded(cell))), None)
+            return next((cell for cell in others if cell[0] != OLDEST_TIME and not _is_state(decoded(cell))), None)
     return None
 
 
