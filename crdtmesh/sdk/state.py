@@ -326,7 +326,7 @@ class StateMethods(OfBoth[Mode]):
         first, *others = (
             state_pb2.EntryUpdate(
                 key=_key(system, entry_key(update.key, update.parent), update.type_name),
-                mutations=_encoded(values.mutations_from_operations, update.operations),
+                mutations=_encoded(values.update_mutations, update.type_name, update.operations),
             )
             for update in updates
         )
@@ -451,7 +451,8 @@ class EntryRequests:
         """Returns a serialized request for `update`. It may be sent repeatedly."""
         kind = state_pb2.UpdateStateRequest
         self._update_head = self._update_head or self._head(kind, level, ttl, without_value)
-        rest = field(2, _encoded(values.mutations_to_bytes, operations))
+        _, _, type_name = self._names
+        rest = field(2, _encoded(values.update_bytes, type_name, operations))
         if operation_id:
             rest += message_of(kind, operation_id=operation_id).SerializeToString()
         return Parts(kind, self._update_head, rest)
@@ -521,14 +522,16 @@ def _head(  # noqa: PLR0913, PLR0917 - the fields that the methods have in commo
     return cast("bytes", message.SerializeToString())
 
 
-def _encoded(encode: Callable[[Sequence[Operation]], T], operations: Operation | Sequence[Operation]) -> T:
+def _encoded(
+    encode: Callable[[str, Sequence[Operation]], T], type_name: str, operations: Operation | Sequence[Operation]
+) -> T:
     # `list` keeps the check below from exhausting a generator.
     operations = [operations] if isinstance(operations, Operation) else list(operations)
     for operation in operations:
         if not isinstance(operation, Operation) or not isinstance(operation.arguments, _ARGUMENTS):
             raise TypeError(f'operations: expected such as Operation("add", ("milk",)), got {operation!r:.64}')
     try:
-        return encode(operations)
+        return encode(type_name, operations)
     except InvalidOperation as error:
         raise as_sdk_error(error) from None
 

@@ -200,10 +200,11 @@ func (k Key) fetch(ctx context.Context, typeName string, parts []*wire.Data, opt
 func (k Key) Update(ctx context.Context, typeName string, operations []Operation, options ...StateOption) (*Entry, error) {
 	chosen := termsOf(options)
 	mutations := &wire.Mutations{}
+	encoder := structEncoder{keepsOrder: typeName == "LWWRegister" || typeName == ""}
 	for _, operation := range operations {
 		done := &wire.Operation{Name: operation.name}
 		for _, argument := range operation.arguments {
-			data, err := toData(argument, 0)
+			data, err := encoder.toData(argument, 0)
 			if err != nil {
 				return nil, notApplied("invalid_operation", "%s: %v", operation.name, err)
 			}

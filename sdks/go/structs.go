@@ -57,18 +57,19 @@ func (r *readKeys[V]) replacement(key string, stored *wire.Data, value V) *wire.
 
 // structEncoder converts the JSON of a value that holds structs. The zero value is for a value that is not an edit.
 type structEncoder struct {
-	records map[int]*record          // the structs, by the offset of their JSON
-	sources map[*jsonNode]*wire.Data // the parts of the stored value, by their JSON
-	spelt   spellings
+	records    map[int]*record          // the structs, by the offset of their JSON
+	sources    map[*jsonNode]*wire.Data // the parts of the stored value, by their JSON
+	spelt      spellings
+	keepsOrder bool // see registerData
 }
 
 // structData converts a value that holds structs.
-func structData(value reflect.Value, depth int) (*wire.Data, error) {
+func (e structEncoder) structData(value reflect.Value, depth int) (*wire.Data, error) {
 	text, err := storableJSON(addressOf(value).Interface())
 	if err != nil {
 		return nil, err
 	}
-	return structEncoder{}.encode(value, parseJSON(text, 0), nil, depth)
+	return e.encode(value, parseJSON(text, 0), nil, depth)
 }
 
 // editedData is like structData, but adds the unknown fields of the stored value.
@@ -150,7 +151,11 @@ func (e structEncoder) encode(value reflect.Value, written, stored *jsonNode, de
 		}
 	}
 	if written.isObject() {
-		return &wire.Data{Kind: &wire.Data_Map{Map: &wire.DataMap{Entries: entries}}}, nil
+		fields := &wire.DataMap{Entries: entries}
+		if e.keepsOrder {
+			fields.Order = written.keys
+		}
+		return &wire.Data{Kind: &wire.Data_Map{Map: fields}}, nil
 	}
 	return &wire.Data{Kind: &wire.Data_List{List: &wire.DataList{Items: items}}}, nil
 }

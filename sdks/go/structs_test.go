@@ -101,3 +101,14 @@ func TestStructThatWouldLoseDataIsRefused(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyARegisterWriteHasTheOrderOfFields(t *testing.T) {
+	value := map[string]any{"menu": struct{ Soup, Main int }{}}
+	data, err := registerData(value)
+	if order := data.GetMap().GetEntries()["menu"].GetMap().GetOrder(); len(order) != 2 || order[0] != "Soup" {
+		t.Errorf("expected Soup and Main, got %v, %v", order, err)
+	}
+	if order := mustHold(value).GetMap().GetEntries()["menu"].GetMap().GetOrder(); order != nil {
+		t.Errorf("expected no order, got %v", order)
+	}
+}

@@ -25,7 +25,7 @@ func (k Key) CompareAndSet(ctx context.Context, expected, value any, options ...
 	if err != nil {
 		return nil, notApplied("invalid_operation", "the expected value: %v", err)
 	}
-	next, err := toData(value, 0)
+	next, err := registerData(value)
 	if err != nil {
 		return nil, notApplied("invalid_operation", "the value: %v", err)
 	}
@@ -37,7 +37,7 @@ func (k Key) CompareAndSet(ctx context.Context, expected, value any, options ...
 
 // Swap is like CompareAndSet, but replaces any current value.
 func (k Key) Swap(ctx context.Context, value any, options ...StateOption) (*Swapped, error) {
-	next, err := toData(value, 0)
+	next, err := registerData(value)
 	if err != nil {
 		return nil, notApplied("invalid_operation", "the value: %v", err)
 	}

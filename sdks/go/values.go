@@ -19,7 +19,15 @@ const valueDepthMax = 28
 
 // toData converts a value to its protobuf message. States can hold nil, bool, 64-bit integers, floats, strings, []byte,
 // and slices, string-keyed maps and structs of these.
-func toData(value any, depth int) (*wire.Data, error) {
+func toData(value any, depth int) (*wire.Data, error) { return structEncoder{}.toData(value, depth) }
+
+// registerData is like toData, but includes the order of each struct's JSON. A register keeps it if it is the JSON
+// state of an actor.
+func registerData(value any) (*wire.Data, error) {
+	return structEncoder{keepsOrder: true}.toData(value, 0)
+}
+
+func (e structEncoder) toData(value any, depth int) (*wire.Data, error) {
 	switch found := value.(type) {
 	case nil:
 		return &wire.Data{}, nil
@@ -33,7 +41,7 @@ func toData(value any, depth int) (*wire.Data, error) {
 	}
 	reflected := reflect.ValueOf(value)
 	if reflected.Kind() == reflect.Pointer || contentsOf(reflected.Type()).structs {
-		return structData(reflected, depth)
+		return e.structData(reflected, depth)
 	}
 	switch reflected.Kind() {
 	case reflect.Bool:
@@ -56,16 +64,16 @@ func toData(value any, depth int) (*wire.Data, error) {
 		if depth >= valueDepthMax {
 			return nil, fmt.Errorf("value is nested deeper than %d", valueDepthMax)
 		}
-		return containerToData(reflected, depth+1)
+		return e.containerToData(reflected, depth+1)
 	}
 	return nil, fmt.Errorf("expected nil, bool, integer, float, text, []byte, slice, map or struct, got %T", value)
 }
 
-func containerToData(value reflect.Value, depth int) (*wire.Data, error) {
+func (e structEncoder) containerToData(value reflect.Value, depth int) (*wire.Data, error) {
 	if value.Kind() != reflect.Map {
 		items := make([]*wire.Data, value.Len())
 		for i := range items {
-			item, err := toData(value.Index(i).Interface(), depth)
+			item, err := e.toData(value.Index(i).Interface(), depth)
 			if err != nil {
 				return nil, err
 			}
@@ -78,7 +86,7 @@ func containerToData(value reflect.Value, depth int) (*wire.Data, error) {
 	}
 	entries := make(map[string]*wire.Data, value.Len())
 	for _, key := range value.MapKeys() {
-		item, err := toData(value.MapIndex(key).Interface(), depth)
+		item, err := e.toData(value.MapIndex(key).Interface(), depth)
 		if err != nil {
 			return nil, err
 		}

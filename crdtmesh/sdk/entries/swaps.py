@@ -92,6 +92,7 @@ async def swap(
     """
     kind: Any
     fields: dict[str, Any] = {"value": _data(value), "operation_id": operation_id}
+    values.add_key_order(fields["value"], value)
     method, kind = "State.Swap", state_pb2.SwapRequest
     if expected is not ANYTHING:
         method, kind = "State.CompareAndSet", state_pb2.CompareAndSetRequest

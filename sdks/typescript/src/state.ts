@@ -13,7 +13,7 @@ import { MeshError, notApplied } from './errors.js'
 import type { Session } from './session.js'
 import { stateIn } from './stored-state.js'
 import type { Transport } from './transport.js'
-import { fromData, identity, toData, type Value } from './values.js'
+import { fromData, identity, toData, type Value, withKeyOrder } from './values.js'
 import { watch } from './watch.js'
 import { State, StateKeySchema, type SwapResponseSchema } from './wire/crdtmesh/v1/state_pb.js'
 import { type Data, Level } from './wire/crdtmesh/v1/values_pb.js'
@@ -152,9 +152,10 @@ export class StateEntry {
 
   /** Applies operations atomically, and resolves to the entry's new value. */
   async update(type: TypeName, operations: readonly RecordOperation[], options: UpdateOptions = {}): Promise<Value> {
+    const encode = (value: Value | object) => (type === 'LWWRegister' ? withKeyOrder(toData(value)) : toData(value))
     let done: unknown[]
     try {
-      done = operations.map(([name, ...values]) => ({ name, arguments: values.map((value) => toData(value)) }))
+      done = operations.map(([name, ...values]) => ({ name, arguments: values.map(encode) }))
     } catch (reason) {
       throw notApplied('invalid_operation', (reason as Error).message)
     }
@@ -250,7 +251,7 @@ function ttlOf({ ttl }: { ttl?: number }): { ttlMs?: bigint } {
 /** Converts values to protobuf messages. Throws a MeshError if the mesh can't hold a value. */
 function dataOf(values: Record<string, Value | object>): Record<string, unknown> {
   try {
-    return Object.fromEntries(Object.entries(values).map(([name, value]) => [name, toData(value)]))
+    return Object.fromEntries(Object.entries(values).map(([name, value]) => [name, withKeyOrder(toData(value))]))
   } catch (reason) {
     throw notApplied('invalid_operation', (reason as Error).message)
   }

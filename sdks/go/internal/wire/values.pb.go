@@ -469,8 +469,10 @@ func (x *DataList) GetItems() []*Data {
 }
 
 type DataMap struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Entries       map[string]*Data       `protobuf:"bytes,1,rep,name=entries,proto3" json:"entries,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Entries map[string]*Data       `protobuf:"bytes,1,rep,name=entries,proto3" json:"entries,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// In a write of a register: all keys in the writer's order; empty for sorted. Only an actor's JSON state keeps it.
+	Order         []string `protobuf:"bytes,2,rep,name=order,proto3" json:"order,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -508,6 +510,13 @@ func (*DataMap) Descriptor() ([]byte, []int) {
 func (x *DataMap) GetEntries() map[string]*Data {
 	if x != nil {
 		return x.Entries
+	}
+	return nil
+}
+
+func (x *DataMap) GetOrder() []string {
+	if x != nil {
+		return x.Order
 	}
 	return nil
 }
@@ -745,9 +754,10 @@ const file_crdtmesh_v1_values_proto_rawDesc = "" +
 	"bigIntegerB\x06\n" +
 	"\x04kind\"3\n" +
 	"\bDataList\x12'\n" +
-	"\x05items\x18\x01 \x03(\v2\x11.crdtmesh.v1.DataR\x05items\"\x95\x01\n" +
+	"\x05items\x18\x01 \x03(\v2\x11.crdtmesh.v1.DataR\x05items\"\xab\x01\n" +
 	"\aDataMap\x12;\n" +
-	"\aentries\x18\x01 \x03(\v2!.crdtmesh.v1.DataMap.EntriesEntryR\aentries\x1aM\n" +
+	"\aentries\x18\x01 \x03(\v2!.crdtmesh.v1.DataMap.EntriesEntryR\aentries\x12\x14\n" +
+	"\x05order\x18\x02 \x03(\tR\x05order\x1aM\n" +
 	"\fEntriesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12'\n" +
 	"\x05value\x18\x02 \x01(\v2\x11.crdtmesh.v1.DataR\x05value:\x028\x01\"B\n" +

@@ -8,8 +8,10 @@ from crdtmesh.runtime.errors import Outcome
 from crdtmesh.runtime.hazards import Hazard, HazardMet
 from crdtmesh.runtime.state.linearizable_registers import current
 from crdtmesh.runtime.state.opaque_state import OpaqueState, to_plain
+from crdtmesh.sdk import EntryUpdate, System, action
 from crdtmesh.sdk.entries.json_values import plain_json
-from crdtmesh.wire import payloads
+from crdtmesh.testing import simulated
+from crdtmesh.wire import payloads, values
 from tests.unit.crdtmesh.runtime.cluster import TILL_KEY, Cluster
 from tests.unit.crdtmesh.runtime.mesh import CALLER
 
@@ -83,11 +85,39 @@ def test_lagging_node_warns_of_a_false_mismatch_and_a_repeat_succeeds(expected, 
     assert {"count": result} == plain_json(current(lagging.replica.read(TILL_KEY))[0])["value"]
 
 
-@pytest.mark.parametrize(("names", "warnings"), [(["zoe", "ann"], [Hazard.KEYS_SORTED]), (["ann", "zoe"], [])])
-def test_node_warns_if_a_plain_value_replaces_a_state_with_unsorted_keys(names, warnings):
-    state = {"queue": dict.fromkeys(names, 1)}
-    node, _ = edit("set", stored_json(state))
-    node.update(TILL_KEY, "set", stored_json(state))
-    assert [] == hazards(node)
-    node.update(TILL_KEY, "set", state)
-    assert warnings == hazards(node)
+@pytest.mark.parametrize("order", [["b"], ["b", "b"], ["b", "c"]])
+def test_order_that_does_not_list_the_keys_is_ignored(order):
+    data = values.data_from_plain({"b": 1, "a": 2})
+    data.map.order.extend(order)
+    assert ["a", "b"] == list(values.plain_from_data(data))
+
+
+system = System("shop")
+
+
+@system.actor("menu", state=dict)
+class Menu:
+    @action
+    def text(self, ctx) -> str:
+        return str(ctx.state)
+
+
+@pytest.mark.slow
+@simulated(system, seeds=1, count=1)
+async def test_each_direct_update_keeps_the_order_of_keys_only_in_a_json_state(cluster):
+    client = cluster.client()
+    state = client.state
+    writes = (
+        lambda key, value: client.register("shop", key).set(value),
+        lambda key, value: state.update_together(
+            "shop", [EntryUpdate(key, "LWWRegister", [Operation("set", (value,))])]
+        ),
+        lambda key, value: state.swap("shop", key, value),
+    )
+    for number, write in enumerate(writes):
+        menu = {"soup": [{"z": number, "a": 1}], "main": 1}
+        await write("menu", menu)
+        await write("plain", menu)
+        await cluster.advance(1)
+        assert str(menu) == await client.invoke("shop", "menu", "text")
+        assert ["main", "soup"] == list((await state.get("shop", "plain")).value)

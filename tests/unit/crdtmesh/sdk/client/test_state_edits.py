@@ -85,13 +85,11 @@ async def test_consecutive_batches_share_one_history_event(cluster):
 
 
 @simulated(system, seeds=[1], count=1)
-async def test_first_state_warns_of_sorted_keys_and_a_second_write_restores_their_order(cluster, capsys):
+async def test_first_state_keeps_the_order_of_its_keys(cluster):
     client = cluster.client()
     printed = {"@type": "type.googleapis.com/spawn.JSONType", "value": {"zoe": 1, "ann": 2}}
-    for _ in range(2):
-        value = await register_value(client, ActorRef("shop", "{a}ledger"), printed)
-        await client.state.update("shop", "{a}ledger", "LWWRegister", Operation("set", (value,)))
-    assert 1 == capsys.readouterr().err.count("will be sorted")
+    value = await register_value(client, ActorRef("shop", "{a}ledger"), printed)
+    await client.state.update("shop", "{a}ledger", "LWWRegister", Operation("set", (value,)))
     await client.invoke("shop", "{a}ledger", "book", Booked("bob", 3))
     assert ["zoe", "ann", "bob"] == list((await client.state.get("shop", "{a}ledger")).value)
 
