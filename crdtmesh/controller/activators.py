@@ -160,12 +160,15 @@ class ActivatorPasses:
 async def _listed(stub: Any) -> list[kept_calls_pb2.KeptCall]:
     """Returns all schedules of a mesh, page by page."""
     calls: list[kept_calls_pb2.KeptCall] = []
+    token = ""
     while True:
-        request = kept_calls_pb2.ListKeptCallsRequest(kind="schedule", offset=len(calls))
+        request = kept_calls_pb2.ListKeptCallsRequest(kind="schedule", offset=len(calls), page_token=token)
         page = await stub.KeptCalls(request, timeout=nodes.CHANGE_TIMEOUT_S)
         calls += page.calls
-        if not page.calls or len(calls) >= page.count:
-            # A schedule that becomes due between two pages moves, and may be listed twice.
+        token = page.next_page_token
+        has_more = bool(token) if page.knows_pages else bool(page.calls) and len(calls) < page.count
+        if not has_more:
+            # A node up to 0.9.0 pages by due time, so a schedule that becomes due meanwhile may be listed twice.
             return list({call.id: call for call in calls if call.kind == "schedule"}.values())
 
 

@@ -40,6 +40,9 @@ COMMIT_INTERVAL_S: Final = 0.1
 LOOK_INTERVAL_S: Final = 5.0
 """Polling interval for new actors, for the list of calls, and for new next characters of a prefix that was split."""
 
+# The share of the time that reading the table of calls may take, so that a large backlog does not keep the node busy.
+_CALLS_SHARE_MAX: Final = 0.2
+
 # A watch that is rejected as too large is split by key prefix. Below this many entries, it has hit another limit.
 _SPLIT_MIN: Final = 1_000
 
@@ -210,10 +213,14 @@ class Mirror:
             await asyncio.sleep(COMMIT_INTERVAL_S)
 
     async def _look_for_calls(self) -> None:
+        clock = asyncio.get_running_loop().time
+        due_s = 0.0
         while True:
             await asyncio.sleep(LOOK_INTERVAL_S)
             self.polled()
-            await self._journals.look_for_calls()
+            if (began_s := clock()) >= due_s:
+                await self._journals.look_for_calls()
+                due_s = began_s + (clock() - began_s) / _CALLS_SHARE_MAX
             with contextlib.suppress(*AWAY):
                 await self._update_actors()
 

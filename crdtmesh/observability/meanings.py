@@ -309,10 +309,6 @@ actor.topic_moved
     methods, or the messages name their method, or version 0.9.0 has stored them.
   > Check the actor's state. Let the old method handle that topic's messages until its backlog is empty.
 
-actor.list_truncated
-    A client's list of waiting work ended at 1,000 durable messages, or at 1,000 timers of one node. So did its count.
-  > List an actor's messages with `crdtmesh calls --actor`. Timers that are not listed still run.
-
 actor.false_mismatch
     A compare-and-set expected an actor's current state, but failed because this node's copy was behind.
   > Repeat it. Nothing was written, and the node now has the state.

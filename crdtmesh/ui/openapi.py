@@ -166,6 +166,7 @@ _QUERIES: Final[Mapping[str, Schema]] = {
     "actor": {**_TEXT, "description": "SYSTEM/NAME of a declared actor or a template, or else of instances"},
     "action": _TEXT,
     "offset": {**_INTEGER, "minimum": 0, "description": "the number of matching rows to skip"},
+    "page_token": {**_TEXT, "description": "pages in a stable order: empty at first, then the last `next_page_token`"},
     "entry_system": _TEXT,
     "entry_key": {**_TEXT, "description": "a key of `entry_system` that is watched on its own, as `entry` events"},
     "batch": {**_TEXT, "description": "if present, queued events are sent as one message: [[name, content], ...]"},
@@ -192,8 +193,15 @@ def document(actors: Iterable[ActorInfo]) -> Schema:
         "calls": _get("Rates of actions, and calls in flight", _object(actions=rows[0], under_way=rows[1]), "seconds"),
         "kept-calls": _get(
             "Jobs, durable calls, schedules and dead letters",
-            _object(calls=_list(kept), count=_INTEGER, may_change=_FLAG),
-            *("phase", "kind", "actor", "parent", "action", "offset", "limit"),
+            _optional(
+                calls=_list(kept),
+                count=_INTEGER,
+                may_change=_FLAG,
+                next_page_token=_TEXT,
+                incomplete_nodes=_list(_TEXT),
+            )
+            | {"required": ["calls", "count", "may_change"]},
+            *("phase", "kind", "actor", "parent", "action", "offset", "page_token", "limit"),
         ),
         "kept-calls/retry": {
             "post": _operation(

@@ -35,9 +35,16 @@ async def calls(unary: Unary, query: Mapping[str, str], limit: int) -> dict[str,
     """Returns the durable calls that match the filters of a query."""
     filters: dict[str, Any] = {name: query.get(name, "") for name in FILTERS}
     request = kept_calls_pb2.ListKeptCallsRequest(limit=limit, offset=whole_number(query, "offset"), **filters)
+    if "page_token" in query:
+        request.page_token = query["page_token"]
     response = await list_page(unary, request, None)
     rows = [dataclasses.asdict(read_call(call)) for call in response.calls]
-    return {"calls": rows, "count": response.count, "may_change": response.may_change}
+    listed = {"calls": rows, "count": response.count, "may_change": response.may_change}
+    if response.knows_pages and "page_token" in query:
+        listed["next_page_token"] = response.next_page_token
+    if response.incomplete_nodes:
+        listed["incomplete_nodes"] = list(response.incomplete_nodes)
+    return listed
 
 
 async def retry(unary: Unary, body: Any) -> dict[str, Any]:

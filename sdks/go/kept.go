@@ -32,7 +32,36 @@ type KeptCall struct {
 
 // KeptCalls lists the dead letters of the last week, followed by the calls that are due next, up to 1,000 in total.
 func (m *Mesh) KeptCalls(ctx context.Context) ([]KeptCall, error) {
-	found, err := ask[wire.ListKeptCallsRequest, wire.ListKeptCallsResponse](ctx, m, "crdtmesh.v1.Actors/KeptCalls", &wire.ListKeptCallsRequest{})
+	found, err := m.listCalls(ctx, &wire.ListKeptCallsRequest{})
+	return m.keptCallsIn(found), err
+}
+
+// AllKeptCalls is [Mesh.KeptCalls] without a limit, and in no particular order.
+func (m *Mesh) AllKeptCalls(ctx context.Context) ([]KeptCall, error) {
+	var calls []KeptCall
+	for token := ""; ; {
+		// A node up to 0.9.0 ignores the token, and uses the offset instead.
+		page, err := m.listCalls(ctx, &wire.ListKeptCallsRequest{PageToken: &token, Offset: uint32(len(calls))})
+		if err != nil {
+			return nil, err
+		}
+		calls = append(calls, m.keptCallsIn(page)...)
+		token = page.GetNextPageToken()
+		if token == "" && (page.GetKnowsPages() || len(page.GetCalls()) == 0 || uint64(len(calls)) >= page.GetCount()) {
+			return calls, nil
+		}
+	}
+}
+
+func (m *Mesh) listCalls(ctx context.Context, request *wire.ListKeptCallsRequest) (*wire.ListKeptCallsResponse, error) {
+	page, err := ask[wire.ListKeptCallsRequest, wire.ListKeptCallsResponse](ctx, m, "crdtmesh.v1.Actors/KeptCalls", request)
+	if nodes := page.GetIncompleteNodes(); len(nodes) > 0 {
+		slog.Warn("crdtmesh: the list may lack timers of silent or older nodes", "nodes", nodes)
+	}
+	return page, err
+}
+
+func (m *Mesh) keptCallsIn(found *wire.ListKeptCallsResponse) []KeptCall {
 	calls := make([]KeptCall, 0, len(found.GetCalls()))
 	for _, told := range found.GetCalls() {
 		calls = append(calls, KeptCall{
@@ -41,7 +70,7 @@ func (m *Mesh) KeptCalls(ctx context.Context) ([]KeptCall, error) {
 			Step: Step{told.GetFraction(), told.GetText()},
 		})
 	}
-	return calls, err
+	return calls
 }
 
 // RetryCalls retries dead letters with their original operation IDs, and reports whether each existed. For operators.

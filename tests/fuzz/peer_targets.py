@@ -21,6 +21,9 @@ from crdtmesh.replication.ended_runs import admission
 from crdtmesh.replication.ended_runs.ledger import FoldRecord, Seal
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.durable.call_list import Selection
+from crdtmesh.runtime.durable.call_positions import START, parse_token
+from crdtmesh.runtime.durable.call_queries import encode_query, parse_query
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.liveness.failure_detector import decode_silences, encode_silences
 from crdtmesh.runtime.messages import CallFailure, ReplyColumns
@@ -236,6 +239,18 @@ TARGETS: Final = (
         ("crdtmesh.runtime.liveness.failure_detector",),
         lambda: [encode_silences({"n1": 2_250, "n2": 0})],
         _silences,
+    ),
+    Target(
+        "call_query",
+        ("crdtmesh.runtime.durable.call_",),
+        lambda: [encode_query(Selection(after=START), 9)],
+        parse_query,
+    ),
+    Target(
+        "page_token",
+        ("crdtmesh.runtime.durable.call_",),
+        lambda: [START.token().encode()],
+        lambda data: parse_token(data.decode("utf-8", "replace")),
     ),
     Target("mdns_aliases", ("gossip.discovery.mdns",), lambda: [b"10.0.0.2,fd00::2"], _mdns_aliases),
     Target("peer_calls", ("crdtmesh.runtime.routing.peer_codec",), _peer_call_seeds, _peer_calls),

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import logging
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any, Final, NamedTuple, TypeVar
@@ -25,7 +25,10 @@ Mode = TypeVar("Mode")
 
 _PAGE_ROWS: Final = 10_000
 
-# A node lists at most this many durable messages, and as many timers and stuck events. Its total omits the others.
+# The rows of each request that follows a page token. The node decodes them in one step.
+_TOKEN_PAGE_ROWS: Final = 2_000
+
+# A node up to 0.9.0 lists and counts at most this many durable messages, and as many timers and stuck events.
 _KIND_ROWS_MAX: Final = 1_000
 
 
@@ -68,19 +71,23 @@ class KeptCalls(NamedTuple):
     """A list of durable calls.
 
     Attributes:
-        calls: the listed calls, up to the requested limit and the size limit of the response.
+        calls: the listed calls, up to the requested limit.
         total: the number of calls, including those that are not listed.
         may_change: whether this client may retry and drop them.
+        incomplete_nodes: the nodes whose timers may be missing; None if the asked node is too old to say.
     """
 
     calls: list[KeptCall]
     total: int
     may_change: bool
+    incomplete_nodes: tuple[str, ...] | None = None
 
     def may_be_truncated(self) -> bool:
         """Whether the cluster may have more work than `calls`, even if `total` does not count it."""
         if len(self.calls) < self.total:
             return True
+        if self.incomplete_nodes is not None:
+            return bool(self.incomplete_nodes)
         pending = Counter(call.kind for call in self.calls if call.phase != "given up")
         return max(pending["message"], pending["timer"] + pending["event"]) >= _KIND_ROWS_MAX
 
@@ -111,9 +118,13 @@ class KeptCallMethods(OfBoth[Mode]):
 
         Args:
             limit: the maximum number of rows; 0 for 1,000.
-            timeout: in seconds; the client's default if None.
+            timeout: of each request, in seconds; the client's default if None.
         """
-        return (await kept_calls_of(self.unary, limit, timeout)).calls
+        listed = await kept_calls_of(self.unary, limit, timeout)
+        if listed.incomplete_nodes:
+            nodes = ", ".join(listed.incomplete_nodes)
+            logging.getLogger("crdtmesh.sdk").warning("the list may lack timers of silent or older nodes: %s", nodes)
+        return listed.calls
 
     @method
     async def retry_calls(self: Any, *ids: str, force: bool = False, timeout: Duration | None = None) -> list[bool]:
@@ -247,9 +258,39 @@ class KeptCallMethods(OfBoth[Mode]):
 
 
 async def kept_calls_of(unary: Unary, limit: int, timeout: Duration | None) -> KeptCalls:
-    """Lists the durable calls."""
-    response = await unary("Actors.KeptCalls", pb.ListKeptCallsRequest(limit=limit), timeout)
-    return KeptCalls([read_call(call) for call in response.calls], response.count, response.may_change)
+    """Lists the durable calls by due time. If one response cannot hold `limit` rows, all pages are read and sorted."""
+    first = await unary("Actors.KeptCalls", pb.ListKeptCallsRequest(limit=min(limit, _PAGE_ROWS)), timeout)
+    rows, total, incomplete = list(first.calls), first.count, set(first.incomplete_nodes)
+    if first.knows_pages and len(rows) < min(limit, total):
+        rows, incomplete = [], set()
+        async for page in list_pages(unary, pb.ListKeptCallsRequest(), timeout):
+            rows += page.calls
+            incomplete.update(page.incomplete_nodes)
+        total = len(rows)
+        rows = sorted(rows, key=due_order)[:limit]
+    incomplete_nodes = tuple(sorted(incomplete)) if first.knows_pages else None
+    return KeptCalls([read_call(row) for row in rows], total, first.may_change, incomplete_nodes)
+
+
+def due_order(call: pb.KeptCall) -> tuple[bool, int]:
+    """The sort key of a list without a page token: the latest dead letters, and then the work that is due next."""
+    is_dead_letter = call.phase == "given up" and call.kind != "event"
+    return not is_dead_letter, -call.at_ms if is_dead_letter else call.at_ms
+
+
+async def list_pages(
+    unary: Unary, filters: pb.ListKeptCallsRequest, timeout: Duration | None
+) -> AsyncIterator[pb.ListKeptCallsResponse]:
+    """Yields all pages of a list. Each request also has an offset, because a node up to 0.9.0 ignores tokens."""
+    request = pb.ListKeptCallsRequest(limit=_TOKEN_PAGE_ROWS, page_token="")
+    request.MergeFrom(filters)
+    while True:
+        page = await list_page(unary, request, timeout)
+        yield page
+        request.offset += len(page.calls)
+        request.page_token = page.next_page_token
+        if not (page.next_page_token if page.knows_pages else page.calls and request.offset < page.count):
+            return
 
 
 async def dead_and_next_calls(unary: Unary) -> list[KeptCall]:

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Final
 
 from crdtmesh.sdk.client.client import Client
-from crdtmesh.sdk.client.kept_calls import list_page
+from crdtmesh.sdk.client.kept_calls import list_pages
 from crdtmesh.sdk.errors import CallError
 from crdtmesh.sdk.transport.in_process import polling
 from crdtmesh.testing.cluster import settling
@@ -71,7 +71,6 @@ async def _actors_with_work(client: Client) -> set[tuple[str, str]]:
     """Returns the system and name of each actor or template that has durable work or dead letters."""
     request = ListKeptCallsRequest(limit=_PAGE_ROWS)
     found: set[tuple[str, str]] = set()
-    while calls := (await list_page(client.unary, request, None)).calls:
-        found.update((call.actor.system, call.actor.parent or call.actor.name) for call in calls)
-        request.offset += len(calls)
+    async for page in list_pages(client.unary, request, None):
+        found.update((call.actor.system, call.actor.parent or call.actor.name) for call in page.calls)
     return found

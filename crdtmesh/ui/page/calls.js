@@ -63,11 +63,13 @@ function Changes({ call, node, poll }) {
 
 /** Yields all calls that match the filters, also beyond the rows that are shown. */
 async function* allCalls(node, filters) {
-  for (let offset = 0, count = 1; offset < count; ) {
-    const page = await ask(listPath(node, { ...filters, offset }));
+  // A node up to 0.9.0 returns no token, and uses the offset instead.
+  for (let offset = 0, token = "", hasMore = true; hasMore; ) {
+    const page = await ask(listPath(node, { ...filters, offset, page_token: token }));
     yield* page.calls;
-    offset += page.calls.length || Infinity;
-    count = page.count;
+    offset += page.calls.length;
+    token = page.next_page_token ?? "";
+    hasMore = "next_page_token" in page ? token !== "" : page.calls.length > 0 && offset < page.count;
   }
 }
 
@@ -189,6 +191,7 @@ function Work({ node }) {
         <input type="search" placeholder="Search the list" aria-label="Search the list" value=${text} onInput=${(event) => search(event.target.value)} />
         <${RetryAll} node=${node} filters=${filters} text=${text} isOffered=${mayChange && found.some(isDead)} poll=${poll} />
         ${response?.problem && html`<p class="bad small" role="alert">${response.problem}</p>`}
+        ${response?.incomplete_nodes && html`<p class="quiet small">Timers of ${response.incomplete_nodes.join(", ")} may be missing.</p>`}
         ${calls.length < count && html`<p class="quiet small">The first ${counted(calls.length)} of ${counted(count)}. Use the filters to see others.</p>`}
         <${Rows} key=${path + text} rows=${rows} isStacked label=${`${found.length} calls`} empty=${isCurrent ? "Nothing matches." : "Loading…"} />
       </section>

@@ -6,7 +6,7 @@ import { invocation } from './invocations.js'
 import { warn } from './logging.js'
 import type { Transport } from './transport.js'
 import { Actors } from './wire/crdtmesh/v1/actors_pb.js'
-import { ScheduleRequestSchema } from './wire/crdtmesh/v1/kept_calls_pb.js'
+import { type ListKeptCallsResponse, ScheduleRequestSchema } from './wire/crdtmesh/v1/kept_calls_pb.js'
 
 export interface KeptCall {
   /** For `retryCalls` and `dropCalls`, and the same on every node. For a job, this is the job's id. */
@@ -40,7 +40,22 @@ export interface ScheduleOptions {
 }
 
 export async function keptCalls(mesh: Transport): Promise<KeptCall[]> {
-  const { calls } = await mesh.ask(Actors.method.keptCalls, {})
+  return callsIn(await mesh.ask(Actors.method.keptCalls, {}))
+}
+
+export async function allKeptCalls(mesh: Transport): Promise<KeptCall[]> {
+  const calls: KeptCall[] = []
+  for (let pageToken = ''; ; ) {
+    // A node up to 0.9.0 ignores the token, and uses the offset instead.
+    const page = await mesh.ask(Actors.method.keptCalls, { pageToken, offset: calls.length })
+    calls.push(...callsIn(page))
+    pageToken = page.nextPageToken
+    if (!(page.knowsPages ? pageToken : page.calls.length && calls.length < page.count)) return calls
+  }
+}
+
+function callsIn({ calls, incompleteNodes }: ListKeptCallsResponse): KeptCall[] {
+  if (incompleteNodes.length) warn('the list may lack timers of silent or older nodes', { nodes: incompleteNodes })
   return calls.map(({ actor, atMs, id, kind, phase, action, times, reason, by, fraction, text }) => ({
     ...({ id, kind, phase, action, times, reason, by, fraction, text } as KeptCall),
     actor: actor ? fullName(actor) : '',

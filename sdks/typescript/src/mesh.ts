@@ -25,7 +25,7 @@ import { type HistoryEvent, type HistoryOptions, history } from './history.js'
 import { Host } from './host.js'
 import { anyOf, EXISTING, invocation, type SendTerms } from './invocations.js'
 import { JOB_METADATA, JOB_NEW_METADATA, Job, type JobOptions, jobMetadata, patiently } from './jobs.js'
-import { type KeptCall, keptCalls, type ScheduleOptions, schedule } from './kept.js'
+import { allKeptCalls, type KeptCall, keptCalls, type ScheduleOptions, schedule } from './kept.js'
 import { type Lock, type LockOptions, withLock } from './locks.js'
 import { withoutIdentity } from './passed.js'
 import { waitForReplacement } from './silence.js'
@@ -347,6 +347,11 @@ export class Mesh implements Transport {
   /** Lists the dead letters of the last week, followed by the calls that are due next, up to 1,000 in total. */
   keptCalls(): Promise<KeptCall[]> {
     return keptCalls(this)
+  }
+
+  /** Like `keptCalls` without a limit, and in no particular order. */
+  allKeptCalls(): Promise<KeptCall[]> {
+    return allKeptCalls(this)
   }
 
   /** Retries dead letters with their original operation ids. Resolves to whether each existed. For operators. */

@@ -9,6 +9,8 @@ from crdtmesh.replication.watch import watches
 from crdtmesh.replication.watch.subscription import Selection
 from tests.unit.crdtmesh.replication.watchers import Desk, Reader, put
 
+pytestmark = pytest.mark.stand_in
+
 WHOLE = Selection(system="shop", is_whole=True)
 
 
@@ -78,7 +80,6 @@ def test_batch_keeps_the_order_of_changes_across_shards(monkeypatch):
     assert keys == [event.key for event in take(desk, watch, reader).events]
 
 
-@pytest.mark.stand_in
 def test_update_continues_until_a_transfer_is_announced_even_if_no_further_change_is_selected(monkeypatch):
     desk, watch, reader = started()
     with monkeypatch.context() as patch:

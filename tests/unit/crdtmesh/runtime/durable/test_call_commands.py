@@ -9,7 +9,7 @@ import pytest
 from crdtmesh.common.cron_times import parse_cron
 from crdtmesh.crdts.core import values
 from crdtmesh.runtime.durable import call_index
-from crdtmesh.runtime.durable.call_list import ListedCall, read_report
+from crdtmesh.runtime.durable.call_list import ListedCall, LocalCallReport, read_report
 from crdtmesh.runtime.durable.cron_schedule import CronSchedule
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import STATE_CHANGED, STATE_UNCHANGED, CallExtra
@@ -93,7 +93,7 @@ def test_list_includes_what_only_another_node_knows(is_moving: bool) -> None:
     "payload", [b"", b"\xff", values.encode([[1], {}]), values.encode([[], [1]]), values.encode(1)]
 )
 def test_unreadable_report_of_a_newer_node_is_ignored(payload: bytes) -> None:
-    assert ([], {}) == read_report(payload)
+    assert LocalCallReport([], {}) == read_report(payload)
 
 
 def test_a_call_is_retried_and_dropped_by_its_id() -> None:

@@ -1,0 +1,52 @@
+"""The `LIST_CALLS` request for one page of a list, and its responses.
+
+A node up to 0.9.0 takes the query for the id of no event, and responds with its first rows, whatever the filter.
+"""
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+from crdtmesh.crdts.core import values
+from crdtmesh.crdts.errors import CrdtError
+from crdtmesh.runtime.durable.call_list import REPORTED_ROWS_MAX, LocalCallReport, Selection, read_report
+from crdtmesh.runtime.durable.call_positions import parse_token
+from crdtmesh.runtime.registry.pauses import Selector
+from crdtmesh.runtime.routing.peer_requests import Response
+
+_PREFIX: Final = b"page\x1f"
+_FIELD_TYPES: Final = [int, str, str, str, str, str, str, str, bool]  # the last five are a `Selector`
+
+
+def encode_query(selection: Selection, count: int) -> bytes:
+    """Returns the payload that asks a peer for its first `count` selected rows."""
+    token = "" if selection.after is None else selection.after.token()
+    return _PREFIX + values.encode([count, token, selection.phase, selection.kind, *selection.target])
+
+
+def parse_query(payload: bytes) -> tuple[Selection, int] | None:
+    """Returns the arguments of `encode_query`, or None if the payload is something else."""
+    if not payload.startswith(_PREFIX):
+        return None
+    try:
+        fields: Any = values.decode(payload[len(_PREFIX) :])
+        if [type(each) for each in fields] != _FIELD_TYPES:
+            return None
+    except (CrdtError, TypeError):
+        return None
+    count, token, phase, kind, *target = fields
+    return Selection(phase, kind, Selector(*target), after=parse_token(token) if token else None), max(1, count)
+
+
+def merge_reports(own: LocalCallReport, responses: Mapping[str, Response]) -> tuple[LocalCallReport, list[str]]:
+    """Returns the report of all nodes, and the peers whose rows may be missing: silent ones, and old ones with many."""
+    merged = own
+    incomplete = []
+    for peer in sorted(responses):
+        if responses[peer].failure is not None:
+            incomplete.append(peer)
+            continue
+        theirs = read_report(responses[peer].payload)
+        if theirs.omitted is None and len(theirs.rows) >= REPORTED_ROWS_MAX:
+            incomplete.append(peer)
+        merged = merged.merged(theirs)
+    return merged, incomplete
