@@ -31,13 +31,14 @@ const (
 
 // connection is the HTTP/2 client for one address.
 type connection struct {
-	address    string
-	url        string
-	isName     bool // the host is a name, which may resolve to several nodes, as a Kubernetes Service does
-	open       func() *http.Client
-	http       atomic.Pointer[http.Client]
-	isOlder    atomic.Bool // the node lacks the features of version 0.3.0
-	knowsRates atomic.Bool
+	address          string
+	url              string
+	isName           bool // the host is a name, which may resolve to several nodes, as a Kubernetes Service does
+	open             func() *http.Client
+	http             atomic.Pointer[http.Client]
+	isOlder          atomic.Bool // the node lacks the features of version 0.3.0
+	knowsRates       atomic.Bool
+	knowsInitEffects atomic.Bool
 
 	given       credentials                 // from the options
 	credentials atomic.Pointer[credentials] // completed from the environment
@@ -216,6 +217,7 @@ func (c *connection) checkVersion(ctx context.Context) error {
 		return err
 	}
 	c.knowsRates.Store(status.GetKnowsRates())
+	c.knowsInitEffects.Store(status.GetKnowsInitEffects())
 	c.isOlder.Store(isOlder(status.GetVersion(), "0.3.0"))
 	// Builds from before the first SDK have the same version number as its release, but report no majority.
 	if isOlder(status.GetVersion(), nodeVersionMin) || status.GetMajority() == nil {

@@ -120,7 +120,10 @@ func (h *Host) serve(node *connection) (hasServed bool, err error) {
 	if option := h.newerOption(); option != "" && node.isOlder.Load() {
 		return false, fmt.Errorf("%w of %s: %s needs version 0.3.0 on all nodes", errRefused, h.system, option)
 	}
-	if h.hasRate() && !node.knowsRates.Load() {
+	if h.hasTag(initEffectsTag) && !node.knowsInitEffects.Load() {
+		return false, fmt.Errorf("%w of %s: InitEffects needs a node of version 1.0.0", errRefused, h.system)
+	}
+	if h.hasTag(ratesTag) && !node.knowsRates.Load() {
 		return false, fmt.Errorf("%w of %s: a rate limit needs a node of version 0.5.0", errRefused, h.system)
 	}
 	var flags []string
@@ -167,4 +170,14 @@ func (h *Host) registration() *wire.RegistrationRequest {
 		},
 		ActorSystem: &wire.ActorSystem{Name: h.system, Registry: &wire.Registry{Actors: actors}},
 	}
+}
+
+// hasTag reports whether any of the host's actors declares a tag.
+func (h *Host) hasTag(name string) bool {
+	for _, defined := range h.actors {
+		if defined.declared.GetMetadata().GetTags()[name] != "" {
+			return true
+		}
+	}
+	return false
 }

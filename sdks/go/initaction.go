@@ -2,6 +2,15 @@ package crdtmesh
 
 import "fmt"
 
+const initEffectsTag = "crdtmesh.init-effects"
+
+// InitEffects makes the node run the calls, jobs and messages that the init action and "resolve" request. By default
+// they are dropped, as in Spawn. The init action runs at each activation, and two nodes may resolve the same conflict.
+func (a *ActorType[S]) InitEffects() *ActorType[S] {
+	a.initEffects = true
+	return a
+}
+
 // initActionOf returns the action that the node runs at each activation, or "". The names are Spawn's.
 func initActionOf(handlers map[string]*handler) string {
 	for _, action := range [...]string{"init", "Init", "setup", "Setup"} {

@@ -101,11 +101,16 @@ func Submit(ctx context.Context, actor Actor, action string, argument any, optio
 // Submit submits a job after this turn is committed, and returns the job's ID. See [Submit]. It panics, which fails
 // the turn, if the node would refuse the ID, a duration or the priority.
 func (t *Turn) Submit(actor Actor, action string, argument any, options ...CallOption) string {
-	id, options := jobOptions(t.withoutIdentity(options))
+	options = t.withoutIdentity(options)
+	isChosen := termsOfCall(options).metadata[jobMetadata] != ""
+	id, options := jobOptions(options)
 	if err := checkJobLimits(termsOfCall(options).metadata); err != nil {
 		panic(err.Error())
 	}
 	t.Effect(actor, action, argument, options...)
+	if t.jobSeed != "" && !isChosen {
+		return t.nameJob(actor.name, action)
+	}
 	return id
 }
 

@@ -37,12 +37,3 @@ func RetryAfter(delay time.Duration) error {
 	message := fmt.Sprintf("the handler asked for a retry after %g s", delay.Seconds())
 	return Refuse("crdtmesh.retry_after", message, map[string]any{"delay_ms": delay.Milliseconds()})
 }
-
-func (h *Host) hasRate() bool {
-	for _, defined := range h.actors {
-		if defined.declared.GetMetadata().GetTags()[ratesTag] != "" {
-			return true
-		}
-	}
-	return false
-}

@@ -292,7 +292,7 @@ func (t *turns) start(batch *wire.TurnBatch, i int, extra *wire.TurnExtra) error
 	next := task{turn: batch.Turn[i], action: action, typeURL: t.types[at(batch.TypeUrl, i)], payload: at(batch.Payload, i)}
 	next.context = &turnContext{life: t.life, Turn: Turn{
 		self: mesh.named(cell.id), action: action, caller: mesh.named(extra.GetCaller()), metadata: extra.GetMetadata(),
-		turns: t, number: next.turn,
+		turns: t, number: next.turn, jobSeed: extra.GetJobSeed(),
 	}}
 	next.isQueued = extra.GetIsQueued()
 	next.afterTurn = extra.GetAfterTurn()

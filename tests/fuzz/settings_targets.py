@@ -15,6 +15,7 @@ from crdtmesh.common.work_tags import parse_tag
 from crdtmesh.config.remotes import parse_remotes
 from crdtmesh.controller import render
 from crdtmesh.controller.fields import Rejected
+from crdtmesh.crdts.core.values import encode
 from crdtmesh.edge.policies import Policy
 from crdtmesh.errors import ConfigError
 from crdtmesh.identity.errors import IdentityError
@@ -23,7 +24,9 @@ from crdtmesh.identity.keys import encode_keys, parse_keys
 from crdtmesh.identity.names import parse as parse_name
 from crdtmesh.persistence.sql.mariadb_greeting import lacks_tls
 from crdtmesh.persistence.sql.spawn_table import UnreadableSnapshot, decrypt, parse_tags
-from crdtmesh.runtime.state import receipts
+from crdtmesh.runtime.durable.finished_tasks import batch_in
+from crdtmesh.runtime.messaging.message_blocks import head_of, message_in
+from crdtmesh.runtime.state import ancestry, receipts
 from crdtmesh.sdk import RetryAfter
 from tests.fuzz.engine import Target
 
@@ -129,7 +132,27 @@ def _spawn_row(data):
         decrypt(data, [bytes(32)])
 
 
+def _ancestry(data: bytes) -> None:
+    """Reads the input as a task's key, as a batch of finished tasks, and as the name of a stored message."""
+    name = data.decode("utf-8", "replace")
+    assert name.startswith(ancestry.bare(name))
+    if (found := ancestry.ancestry_in(name)) is not None:
+        assert found == ancestry.decoded(found.encoded())
+    for task in batch_in(encode(data)).tasks:
+        assert task == ancestry.decoded(task).encoded()
+    element = encode([1 << 50, data, "", b"", None, ""])
+    message = message_in(element)
+    assert element == encode(message.to_plain())
+    assert message.name == head_of(element)[1]
+
+
 TARGETS: Final = (
+    Target(
+        "ancestry",
+        ("crdtmesh.runtime.state.ancestry", "crdtmesh.runtime.messaging.message_blocks"),
+        lambda: [b"call\x1f\x1e" + b"ab" * 22, b"1a2da20966d-j" + b"0" * 27, bytes(28), bytes(20) + b"\xff" * 23],
+        _ancestry,
+    ),
     Target(
         "spawn_row",
         ("crdtmesh.persistence.sql.spawn_table",),

@@ -66,6 +66,8 @@ export class Connection implements Channel {
   isOlder = false
   /** Whether the node applies the rate limits of jobs. */
   knowsRates = false
+  /** Whether the node applies the option `initEffects`. */
+  knowsInitEffects = false
   /** Called by `close`, to end the calls that a worker thread makes to this address. */
   readonly onClose = new Set<() => void>()
   activity = new Activity()
@@ -205,6 +207,7 @@ export class Connection implements Channel {
   async checkVersion(timeoutMs: number): Promise<void> {
     const status = await this.unary(Cluster.method.status, {}, timeoutMs) // `forbidden` for a token that isn't known
     this.knowsRates = status.knowsRates
+    this.knowsInitEffects = status.knowsInitEffects
     this.isOlder = isOlder(status.version, '0.3.0')
     // Builds from before the first SDK have the same version number as its release, but report no majority.
     if (isOlder(status.version, NODE_VERSION_MIN) || !status.majority) {

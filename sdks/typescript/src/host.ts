@@ -142,6 +142,9 @@ export class Host {
     let isTaken = false
     await node.prepare(this.mesh.timeoutMs)
     if (node.isOlder) this.#refuseNewerOptions()
+    if (!node.knowsInitEffects && this.actors.some(({ options }) => options.initEffects)) {
+      throw notApplied('refused', `the actors of ${this.system}: initEffects needs a node of version 1.0.0`)
+    }
     if (!node.knowsRates && this.actors.some(({ options }) => Object.keys(options.rates ?? {}).length > 0)) {
       throw notApplied('refused', `the actors of ${this.system}: a rate limit needs a node of version 0.5.0`)
     }
@@ -211,6 +214,7 @@ export class Host {
           options.rates ||
           options.concurrent ||
           options.ttl ||
+          options.initEffects ||
           write ||
           was) && {
           metadata: {
@@ -226,6 +230,7 @@ export class Host {
               ...(options.concurrent && { 'crdtmesh.concurrent': String(concurrencyOf(options)) }),
               ...(options.crons && { 'crdtmesh.cron': cronTag(options.crons) }),
               ...(options.ttl && { 'crdtmesh.ttl': `${options.ttl.toFixed(3)}s` }),
+              ...(options.initEffects && { 'crdtmesh.init-effects': 'true' }),
               ...(write && { 'crdtmesh.write': write }),
               ...(was && { 'crdtmesh.was': was }),
             },

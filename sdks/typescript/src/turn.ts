@@ -6,6 +6,7 @@ import { checkDeletion } from './deletion.js'
 import { failureOf, type MeshError, needsNewerNode } from './errors.js'
 import { type ActorName, fullName } from './handles.js'
 import { anyOf, invocation, type SendTerms } from './invocations.js'
+import { nameJob } from './job-ids.js'
 import { checkJobLimits, JOB_METADATA, type JobOptions, jobMetadata } from './jobs.js'
 import type { LogFields } from './logging.js'
 import { withoutIdentity } from './passed.js'
@@ -40,6 +41,8 @@ export interface NestedCallOptions extends Pick<SendTerms, 'template' | 'existin
 export interface TurnHost {
   readonly action: string
   readonly nodeName: string
+  /** The stored names of renamed actors and actions. */
+  readonly aliases?: Readonly<Record<string, string>>
   call(turn: Turn, actor: ActorName, action: string, argument: unknown, options: NestedCallOptions): Promise<unknown>
 }
 
@@ -49,6 +52,7 @@ export interface TurnHost {
  * To wait for another actor's result, use `call`. In a unit test, a `TestActor` creates the turns.
  */
 export class Turn {
+  readonly #jobSeed: string
   /** The metadata that the caller sent. */
   readonly metadata: Readonly<Record<string, string>>
   /** The actor that called, such as `shop/cart`; `undefined` if none did. */
@@ -63,12 +67,13 @@ export class Turn {
 
   constructor(
     private readonly self: ActorName,
-    extra?: { metadata: Record<string, string>; caller?: ActorName | undefined },
+    extra?: { metadata: Record<string, string>; caller?: ActorName | undefined; jobSeed?: string },
     private readonly tell?: (fraction: number, text: string) => void,
     private readonly shutdown?: AbortSignal,
     private readonly isNodeOlder = false,
     private host?: TurnHost,
   ) {
+    this.#jobSeed = extra?.jobSeed ?? ''
     this.metadata = extra?.metadata ?? {}
     this.caller = extra?.caller?.name ? fullName(extra.caller) : undefined
   }
@@ -258,6 +263,7 @@ export class Turn {
       ...(template !== undefined && { template }),
       ...(at ? { at } : { delay }),
     })
+    if (this.#jobSeed && !options.id) return nameJob(this.#asked().effects, this.#jobSeed, this.host?.aliases ?? {})
     return metadata[JOB_METADATA] ?? ''
   }
 

@@ -6,8 +6,11 @@ import pytest
 
 from crdtmesh.observability import logs
 from crdtmesh.sdk import Context, System, action, follows
+from crdtmesh.sdk.errors import RegistrationRefused
+from crdtmesh.sdk.host import newer_options
 from crdtmesh.testing import ActorTestKit, simulated
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
+from crdtmesh.wire.gen.crdtmesh.v1.cluster_pb2 import StatusResponse
 
 pytestmark = pytest.mark.slow
 
@@ -77,3 +80,39 @@ async def test_plain_kit_warns_that_a_node_drops_the_effects_of_init(caplog):
     await ActorTestKit(system).actor(Lease, "ann").sign()
 
     assert "a node drops the effects of init of lease" in caplog.text
+
+
+def with_init_effects(greetings):
+    opted = System("shop")
+
+    @opted.actor("guest", init_effects=True)
+    class Guest:
+        @action
+        def init(self, ctx: Context) -> None:
+            ctx.effect("guest", "greet", "welcome")
+
+        @action
+        def greet(self, ctx: Context, text: str) -> None:
+            greetings.append(text)
+
+    return opted
+
+
+@pytest.mark.slow
+async def test_both_kits_run_the_effects_of_init_with_the_option(caplog):
+    greetings = []
+    await ActorTestKit(with_init_effects(greetings)).invoke("shop", "guest", "greet", "hello")
+    async with ActorTestKit.running(with_init_effects(greetings)) as kit:
+        await kit.invoke("shop", "guest", "greet", "hello")
+        await kit.advance("1s")
+
+    assert 2 == greetings.count("welcome")
+    assert "drop" not in caplog.text
+
+
+async def test_host_with_init_effects_refuses_a_node_that_would_drop_them():
+    with (
+        patch.object(newer_options, "status_of", return_value=StatusResponse(knows_rates=True)),
+        pytest.raises(RegistrationRefused, match="init_effects=True needs a node of version 1"),
+    ):
+        await newer_options.require_support(None, with_init_effects([]))
