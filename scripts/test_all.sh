@@ -33,10 +33,10 @@ stage "contract, conformance, interop" \
 stage "e2e" e2e -m "not long" tests/together tests/e2e "${QUICK_E2E[@]/#/--ignore=}"
 # These tests give a host process only 5 s to start, so they must not run beside the browser.
 stage "previous release" "$PYTHON" -m tests.previous --part sdk
-stage "ordinary programs" pytest tests/previous
+stage "ordinary programs" pytest -m "not long" tests/previous
 stage "stores" e2e tests/stores
 stage "previous release, planted check" "$PYTHON" -m tests.previous --planted
-background seeds "${PYTEST[@]}" -m slow "${QUICK_SEEDED[@]}"
+background seeds "${PYTEST[@]}" -m "slow and not long" "${QUICK_SEEDED[@]}"
 beside web env PYTHON="$(realpath -s "$PYTHON")" tests/page/run.sh
 stage "kubernetes" kubernetes
 stage "example shop" pytest examples/shop

@@ -309,17 +309,17 @@ actor.topic_moved
     methods, or the messages name their method, or version 0.9.0 has stored them.
   > Check the actor's state. Let the old method handle that topic's messages until its backlog is empty.
 
-actor.false_mismatch
-    A compare-and-set expected an actor's current state, but failed because this node's copy was behind.
-  > Repeat it. Nothing was written, and the node now has the state.
+actor.expired_entry_restarted
+    An expired entry was emptied for a write while a voter was missing. If that side has extended it, content is lost.
+  > Write such entries at a majority, or use instances with a template's ttl. For rate limiters and caches, nothing.
 
 actor.keys_sorted
     A direct update sorts the keys of a JSON state, which were in another order.
   > If handlers depend on the order of a dict, restore it, and change the state by an action. Otherwise nothing.
 
 actor.level_unknown
-    A direct update of a CRDT actor's state used the level `local`, because no host has declared the actor at this node.
-  > If the actor declares `write=`, pass that level with the update. Otherwise nothing.
+    A direct update did not wait for its actor's declared level, because this node has no host of it, and lacks voters.
+  > If such an update should fail instead, pass `write=` with it.
 
 actor.turn_held
     A one-way turn has blocked its actor for a call's default timeout. Its durable work waits for this node to join.

@@ -75,6 +75,8 @@ class Gauges(NamedTuple):
         remotes: the systems of other meshes.
         stranded_rights: the rights that former members hold in all bounded counters.
         hung_handlers: number of abandoned handlers of concurrent actors that still run at this node's hosts.
+        standings: for each standing, whether this node's copy has it.
+        missing_events: the replication events that this node has missed, and is fetching.
     """
 
     members: Mapping[str, int]
@@ -96,6 +98,8 @@ class Gauges(NamedTuple):
     stranded_rights: int = 0
     hung_handlers: int = 0
     vanished_hosts: int = 0
+    standings: Mapping[str, bool] = MappingProxyType({})
+    missing_events: int = 0
 
 
 class Counts(NamedTuple):
@@ -320,6 +324,15 @@ def _gauge_families(gauges: Gauges) -> Iterator[Metric]:
         "crdtmesh_hung_handlers",
         "Handlers of concurrent actors that still run at this node's hosts, although their turns were abandoned.",
         gauges.hung_handlers,
+    )
+    standing = GaugeMetricFamily("crdtmesh_standing", "1 for the standing of this node's copy.", labels=["standing"])
+    for name, is_present in gauges.standings.items():
+        standing.add_metric([name], is_present)
+    yield standing
+    yield GaugeMetricFamily(
+        "crdtmesh_missing_events",
+        "Replication events that this node missed while it was away, and is still fetching.",
+        gauges.missing_events,
     )
     yield from work_families(gauges.work)
     yield from remote_families(gauges.remotes)

@@ -85,6 +85,7 @@ class Exchange:
         self._repairer.begin_round(self._event_writer.relay, self._quorum.awaited_peers())
         self._quorum.ask_again()
         self._quorum.first_fetch.on_round(self._transfer.stagings.entries)
+        self._quorum.arrears.on_round(self._transfer.stagings.entries)
         self._transfer_overfull()
         self._transfer.advance()
 

@@ -14,8 +14,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
+from crdtmesh.common.register_format import VERSION_BYTES
 from crdtmesh.crdts.core.operations import Operation
-from crdtmesh.replication.agreement.registers import VERSION_BYTES
 from crdtmesh.replication.levels import voters_key
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import (

@@ -34,6 +34,8 @@ PROMPT_NS: Final = SECOND_NS
 RIGHTS_WAIT_NS: Final = 5 * SECOND_NS
 # How long after a restart the manual lets it first wait for a majority to return the node's own rights.
 RECLAIM_WAIT_NS: Final = 5 * SECOND_NS
+# How long it lets a returning node read an entry that looks expired, before a write empties it.
+EXPIRY_READ_NS: Final = 5 * SECOND_NS
 
 
 def convergence(history: History, finals: Sequence[FinalState]) -> list[str]:
@@ -234,7 +236,8 @@ def progress(history: History, finals: Sequence[FinalState]) -> list[str]:
     """Level `local` waits for no other node: a node that is not stalled promptly answers reads and updates.
 
     Entries that actors use are excluded, because updates wait for running turns and reads wait for those updates. A
-    decrement of a bounded counter may wait for rights from a peer, for a limited time.
+    decrement of a bounded counter may wait for rights from a peer, for a limited time. So may a write for the read of
+    an entry that looks expired.
     """
     del finals
     acted = {call.key for call in history.calls if call.route is Route.ACTOR}
@@ -247,9 +250,19 @@ def progress(history: History, finals: Sequence[FinalState]) -> list[str]:
             operation.name == "decrement" for operation in call.operations
         )
         allowed_ns = PROMPT_NS + (_reclaiming_ns(history, call) + RIGHTS_WAIT_NS if may_need_rights else 0)
+        if call.is_update and _may_look_expired(history, call):
+            allowed_ns += EXPIRY_READ_NS
         if took_ns > allowed_ns + history.stalled_ns(call.node, call.invoked_ns, call.completed_ns):
             failures.append(f"call {call.number} to {call.node} took {took_ns / 1e9:.1f} s: {_shown(call)}")
     return failures
+
+
+def _may_look_expired(history: History, call: Call) -> bool:
+    """Whether an earlier update has given the entry a ttl that can end within a run."""
+    return any(
+        each.key == call.key and each.invoked_ns < call.invoked_ns and 0 < (each.ttl_ms or 0) <= TTL_SHORT_MS_MAX
+        for each in history.calls
+    )
 
 
 def _reclaiming_ns(history: History, call: Call) -> int:

@@ -19,6 +19,7 @@ from crdtmesh.runtime.messages import CallFailure, TaskGuard
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.lease_view import LeaseView
 from crdtmesh.runtime.registry.records import Activation
+from crdtmesh.runtime.registry.standing.rules import Absence
 from crdtmesh.runtime.routing.peer_requests import RequestKind
 from crdtmesh.runtime.turns.dispatch import Turns
 from crdtmesh.runtime.turns.pending_routes import PendingRoutes
@@ -193,7 +194,7 @@ def date_a_wake_by_the_voters_readings(patch: Patch) -> None:
 
     def came_due_unseen(self: Kernel, due_ms: int) -> bool:
         awake_since_ms = self.agreed_ms - (self.now_ns - self._awake_since_ns) // 1_000_000
-        return 0 < due_ms <= awake_since_ms and self.is_uninformed
+        return 0 < due_ms <= awake_since_ms and self.standing.absence is not Absence.NONE
 
     patch.setattr(Kernel, "came_due_unseen", came_due_unseen)
 

@@ -16,6 +16,7 @@ from crdtmesh.node.data.backups import OWN_ROWS
 from crdtmesh.node.node import Node
 from crdtmesh.replication.levels import MESH_SYSTEM
 from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.sdk import CallError
 from crdtmesh.testing.cluster import deployment, runs, settling
 from crdtmesh.testing.cluster.world.shapes import DiskShape, PathShape
 from crdtmesh.testing.cluster.world.storage import SimulatedDisk
@@ -43,10 +44,8 @@ class Machines(deployment.Deployment):
 
     def add(self, *names: str, **settings) -> None:
         """Starts nodes with empty disks."""
-        simulation = self._simulation
         for name in names:
-            stream = simulation.streams.stream("new disk", name)
-            simulation.machines[name].disk = SimulatedDisk(simulation.scheduler, stream, Counter(), DiskShape())
+            self.replace_disk(name)
             self.absent.discard(name)
             self._settings[name] = {"expected_nodes": 0, **settings}
             self.start(name)
@@ -70,18 +69,47 @@ class Machines(deployment.Deployment):
 
     async def fill(self, transfer_s: int) -> None:
         """Stores old data in the internal system, as a real store has for its instances, and slows the links down."""
+        await self.store(self.present[0], transfer_s * _BYTES_PER_S / 1e6, MESH_SYSTEM, "old")
+        await self.wait(2)
+        self.limit_links(_BYTES_PER_S)
+
+    async def store(self, name: str, megabytes: float, system: str, prefix: str = "backlog") -> None:
+        """Writes hidden entries that cannot be compressed at one node."""
 
         async def write(node: Node) -> None:
-            for number in range(transfer_s * _BYTES_PER_S // _ENTRY_BYTES):
-                key = EntryKey(MESH_SYSTEM, f"old\x1f{number}", "LWWRegister")
+            for number in range(round(megabytes * 1e6 / _ENTRY_BYTES)):
+                key = EntryKey(system, f"{prefix}\x1f{number}", "LWWRegister")
                 value = Operation("set", (random.Random(number).randbytes(_ENTRY_BYTES),))
                 node.engine.replica.update(key, [value], ticket=None, wall_ms=self._simulation.true_ms())
                 node.engine.wake()
                 await asyncio.sleep(0.002)
 
-        await settling.at_node(self._simulation, self.present[0], write)
-        await self.wait(2)
-        self.shape_links(PathShape(bytes_per_s=_BYTES_PER_S))
+        await self.at_node(name, write)
+
+    def backlog_megabytes(self, name: str, system: str) -> float:
+        """Returns how much of what `store` has written a node has."""
+        return len(list(self.latest[name].engine.replica.keys(system, "backlog", "LWWRegister"))) * _ENTRY_BYTES / 1e6
+
+    async def at_node(self, name: str, function):
+        """Returns the result of `await function(node)`, which runs in that node's process."""
+        results = []
+
+        async def run(node: Node) -> None:
+            results.append(await function(node))
+
+        await settling.at_node(self._simulation, name, run)
+        return results[0]
+
+    def replace_disk(self, name: str) -> None:
+        simulation = self._simulation
+        stream = simulation.streams.stream("new disk", name)
+        simulation.machines[name].disk = SimulatedDisk(simulation.scheduler, stream, Counter(), DiskShape())
+
+    def limit_links(self, bytes_per_s: int) -> None:
+        self.shape_links(PathShape(bytes_per_s=bytes_per_s))
+
+    def delay_links(self, delay_ms: int) -> None:
+        self.shape_links(PathShape(delay_ns_min=delay_ms * 1_000_000, delay_ns_max=delay_ms * 1_125_000))
 
     def shape_links(self, shape: PathShape) -> None:
         self._simulation.fabric(self._config.link_port).shape = shape
@@ -90,6 +118,16 @@ class Machines(deployment.Deployment):
         """Lets time pass without skipping it."""
         self._simulation.keep_busy(round((duration_s + 1) * 1e9))
         await asyncio.sleep(duration_s)
+
+    async def until(self, check, duration_s: int = 120) -> None:
+        for _ in range(duration_s * 10):
+            if check():
+                return
+            await self.wait(0.1)
+        raise AssertionError(f"the condition was not reached within {duration_s} s")
+
+    def is_linked(self, name: str) -> bool:
+        return bool(self.latest[name].engine.replica.lease.linked_peers())
 
     def is_ready(self, name: str) -> bool:
         """The result of /health/ready."""
@@ -113,7 +151,8 @@ class Machines(deployment.Deployment):
             return ""
         if not self.is_ready(name):
             return f"{name} is not ready"
-        return "" if self.absent else super().problem(name)
+        has_non_voter = not all(each.get("votes", True) for each in self._settings.values())
+        return "" if self.absent or has_non_voter else super().problem(name)
 
 
 @contextlib.contextmanager
@@ -132,3 +171,48 @@ def without_machines(absent: Collection[str]) -> Iterator[None]:
 
 def machines_of(cluster) -> Machines:
     return cluster._deployment
+
+
+class Cluster:
+    """A `SimulatedCluster` that also has the methods of its `Machines`."""
+
+    def __init__(self, cluster) -> None:
+        self._cluster = cluster
+
+    def __getattr__(self, name: str):
+        return getattr(self._cluster if hasattr(self._cluster, name) else machines_of(self._cluster), name)
+
+    async def bring_back(self, name: str) -> None:
+        """Starts a node again, and waits until it is ready."""
+        self.restart(name)
+        await self.until(lambda: self.is_ready(name))
+
+    def suspend(self, name: str, duration_s: int) -> None:
+        """Freezes a machine with its monotonic clock."""
+        self._simulation.machines[name].clock.suspend(duration_s * 10**9)
+        for label, process in list(self._simulation.processes.items()):
+            if process.machine.name == name:
+                self.pause(label, duration_s)
+
+
+def simulate(scenario, *systems, nodes: int = 3, spare: int = 0, seed: int = 1):
+    """Returns the result of `await scenario(cluster)`. The `spare` machines come last, and are off."""
+    found = []
+
+    async def test(cluster) -> None:
+        await machines_of(cluster).wait(3)
+        found.append(await scenario(Cluster(cluster)))
+
+    with without_machines([f"n{nodes + number + 1}" for number in range(spare)]):
+        run = runs.play(test, systems, seed, count=nodes + spare)
+    if run.error is not None:
+        raise run.error
+    return found[0]
+
+
+async def outcome(call):
+    """Returns the result of a call, or its error."""
+    try:
+        return await call
+    except CallError as error:
+        return error

@@ -17,13 +17,16 @@ class Cart:
         ctx.state.add(item)
 
 
-def simulate(test):
-    if (error := play(test, [system], 1).error) is not None:
-        raise error
+def warns(test):
+    """Returns whether a node has warned of an entry that it emptied."""
+    run = play(test, [system], 1)
+    if run.error is not None:
+        raise run.error
+    return any("actor.expired_entry_restarted" in str(line) for line in run.log)
 
 
 @pytest.mark.parametrize("is_partitioned", [False, True])
-def test_expired_counter_starts_again_and_status_warns_if_a_voter_may_have_extended_it(is_partitioned):
+def test_expired_counter_starts_again_and_its_node_warns_if_a_voter_may_have_extended_it(is_partitioned):
     async def test(cluster):
         client = cluster.client("n1")
         visits = client.counter("shop", "visits", ttl=8)
@@ -34,24 +37,11 @@ def test_expired_counter_starts_again_and_status_warns_if_a_voter_may_have_exten
         await visits.increment(1)
 
         assert 1 == await visits.get()
-        assert is_partitioned == any("'shop/visits' were emptied" in text for text in (await client.status()).warnings)
 
-    simulate(test)
-
-
-def test_status_warns_only_at_the_node_whose_slow_clock_could_lose_a_spawn():
-    async def test(cluster):
-        cluster.skew("n1", -40)
-        await cluster.advance(3)
-
-        for name in cluster.names:
-            warnings = (await cluster.client(name).status()).warnings
-            assert (name == "n1") == any("clock is 40 s behind" in text for text in warnings)
-
-    simulate(test)
+    assert is_partitioned == warns(test)
 
 
-def test_status_does_not_warn_of_an_expired_register_that_is_set_again():
+def test_node_does_not_warn_of_an_expired_register_that_is_set_again():
     async def test(cluster):
         client = cluster.client("n1")
         session = client.register("shop", "session", ttl=8)
@@ -61,6 +51,5 @@ def test_status_does_not_warn_of_an_expired_register_that_is_set_again():
         await session.set("new")
 
         assert "new" == await session.get()
-        assert not any("were emptied" in text for text in (await client.status()).warnings)
 
-    simulate(test)
+    assert not warns(test)

@@ -15,7 +15,14 @@ from crdtmesh.common.terminal_text import counted
 
 if TYPE_CHECKING:
     from crdtmesh.sdk.client.client import Client
-    from crdtmesh.sdk.client.cluster import MajorityStatus, NodeStatus, PauseStatus, SecurityStatus, StorageStatus
+    from crdtmesh.sdk.client.cluster import (
+        MajorityStatus,
+        NodeStatus,
+        PauseStatus,
+        SecurityStatus,
+        StandingStatus,
+        StorageStatus,
+    )
 
 
 @click.command()
@@ -43,6 +50,8 @@ def _show(status: NodeStatus) -> None:
         echo(_storage(status.storage))
     if status.majority.voters:
         echo(_majority(status.majority))
+    if status.standing.name:
+        echo(_standing(status.standing))
     echo(f"{counted(status.hosts, 'host')}; {counted(status.calls, 'call')}, {status.calls_failed} of which failed")
     for warning in status.warnings:
         echo(f"warning: {warning}")
@@ -75,6 +84,14 @@ def _show(status: NodeStatus) -> None:
                 for system in status.systems
             ],
         )
+
+
+def _standing(standing: StandingStatus) -> str:
+    if not standing.sources:
+        return f"standing: {standing.name}"
+    missing = counted(standing.missing_events, "update") if standing.missing_events else "the list of updates"
+    directory = ", including instances and subscriptions" if standing.lacks_directory else ""
+    return f"standing: {standing.name}; fetching {missing} from {', '.join(standing.sources)}{directory}"
 
 
 def _show_unheld(storage: StorageStatus) -> None:

@@ -14,6 +14,7 @@ from crdtmesh.edge.private_entries import refuse_private
 from crdtmesh.identity.errors import IdentityError
 from crdtmesh.replication.outputs import EntryKey, Explanation, Intervals
 from crdtmesh.runtime.errors import ErrorCode, RuntimeRefusal
+from crdtmesh.runtime.registry.standing.rules import Basis
 from crdtmesh.wire import values
 from crdtmesh.wire.gen.crdtmesh.v1 import cluster_pb2, cluster_pb2_grpc, state_pb2
 
@@ -52,6 +53,13 @@ class ClusterView(Protocol):
 
     async def status(self, *, digests: bool) -> cluster_pb2.StatusResponse:
         """Returns the node's health, peers and lags. Computing digests costs O(entries)."""
+
+    async def catch_up(self, basis: Basis, timeout_ms: int) -> None:
+        """Waits for what a returning node has missed. A joining node does not wait, because its source may be gone.
+
+        Raises:
+            CopyIsBehind: the wait has timed out.
+        """
 
     async def remove_member(self, name: str, *, is_forced: bool = False) -> Sequence[str]:
         """Removes a node that is gone from the voter lists. Returns the systems whose lists contained it.
@@ -131,6 +139,8 @@ class ClusterServicer(cluster_pb2_grpc.ClusterServicer):
     ) -> cluster_pb2.RemoveMemberResponse:
         """Removes a node that is gone from the voter lists."""
         node = await self._node(context)
+        if not request.force:
+            await node.catch_up(Basis.DIRECTORY, timeout_ms_of(context))
         return cluster_pb2.RemoveMemberResponse(systems=await node.remove_member(request.name, is_forced=request.force))
 
     async def Revoke(  # noqa: N802
@@ -146,7 +156,9 @@ class ClusterServicer(cluster_pb2_grpc.ClusterServicer):
         self, request: cluster_pb2.ReclaimRequest, context: Context
     ) -> cluster_pb2.ReclaimResponse:
         """Frees stranded rights of bounded counters."""
-        return await (await self._node(context)).reclaim(request)
+        node = await self._node(context)
+        await node.catch_up(Basis.QUEUES, timeout_ms_of(context))
+        return await node.reclaim(request)
 
     async def Explain(  # noqa: N802
         self, request: cluster_pb2.ExplainRequest, context: Context

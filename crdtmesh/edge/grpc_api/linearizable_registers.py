@@ -6,12 +6,12 @@ import asyncio
 from collections.abc import Sequence
 from typing import Final, TypeAlias
 
+from crdtmesh.common.register_format import VERSION_BYTES
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.edge.unary_calls import PendingCalls
 from crdtmesh.engine.engine import Engine
 from crdtmesh.engine.ports import LevelUnreached
-from crdtmesh.replication.agreement.registers import VERSION_BYTES
 from crdtmesh.replication.levels import MAJORITY, Level
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.update import Update

@@ -26,6 +26,7 @@ from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, 
 from functools import partial
 from typing import Final, NamedTuple
 
+from crdtmesh.common.register_format import VERSION_BYTES
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.counters.counter_bounded import BOUNDED_COUNTER
 from crdtmesh.edge.unary_calls import PendingCalls, Reply
@@ -44,7 +45,6 @@ from crdtmesh.node.rights.counter_rights import (
 )
 from crdtmesh.observability import logs
 from crdtmesh.persistence.node_files import COPIED_RUNS, RUNS, NodeFiles
-from crdtmesh.replication.agreement.registers import VERSION_BYTES
 from crdtmesh.replication.levels import MAJORITY
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica

@@ -12,6 +12,7 @@ The expiry time is a tag too. If it were stored in a companion entry, it could o
 from collections.abc import Mapping
 from typing import Any, Final
 
+from crdtmesh.common.register_format import LINEARIZABLE_URL, VERSION_BYTES
 from crdtmesh.crdts.core import values
 from crdtmesh.crdts.core.base import DataType
 from crdtmesh.crdts.core.conditions import OLDEST_TIME
@@ -22,11 +23,6 @@ from crdtmesh.replication.agreement.ballots import BALLOT_BYTES
 from crdtmesh.replication.agreement.lifetime import Lifetime, lifetime_of
 
 REGISTER_TYPE: Final = "LWWRegister"
-
-LINEARIZABLE_URL: Final = "crdtmesh/value"
-"""Type URL of a linearizable register. Its bytes are a version (`VERSION_BYTES`) and a canonically encoded value."""
-
-VERSION_BYTES: Final = 8
 
 # Names of the tags (metadata) that the runtime adds to a state. They are stored among an actor's own tags but hidden
 # from it. Older nodes preserve unknown tags.

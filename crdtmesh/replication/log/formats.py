@@ -11,16 +11,9 @@ text of a user's value. For data that no table describes, call `Replica.require_
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
+from crdtmesh.common.register_format import LINEARIZABLE_URL
 from crdtmesh.persistence.base import FORMAT_FIRST, Record, RequireFormat
-from crdtmesh.replication.agreement.registers import (
-    EVENTS_TAG,
-    LINEARIZABLE_URL,
-    PINS_TAG,
-    PLACES_TAG,
-    REGISTER_TYPE,
-    ROWS_TAG,
-    decoded,
-)
+from crdtmesh.replication.agreement.registers import EVENTS_TAG, PINS_TAG, PLACES_TAG, REGISTER_TYPE, ROWS_TAG, decoded
 from crdtmesh.replication.state.events import EntryName
 from crdtmesh.replication.state.named_rows import NamedRows
 from crdtmesh.replication.state.operation_ids import SEPARATOR

@@ -44,10 +44,6 @@ class LeaseVoters:
         lease = self._lease()
         return lease.voters <= {self._kernel.node} or lease.has_caught_up_with_all()
 
-    def may_lack_writes(self) -> bool:
-        """See `Lease.may_lack_writes`."""
-        return self._lease().may_lack_writes()
-
     def has_just_healed(self) -> bool:
         """Whether the last missing link to another voter came up within `_GOSSIP_NS`."""
         lease, now_ns = self._lease(), self._kernel.now_ns

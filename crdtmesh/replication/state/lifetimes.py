@@ -23,7 +23,6 @@ from crdtmesh.common.entry_keys import INSTANCE_SEPARATOR
 from crdtmesh.crdts.core import values
 from crdtmesh.replication.agreement.lifetime import EXEMPT, UNLIMITED, Lifetime, lifetime_of
 from crdtmesh.replication.agreement.registers import REGISTER_TYPE, current_state, embedded_lifetime
-from crdtmesh.replication.levels import MESH_SYSTEM
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.entry import Entry
 from crdtmesh.replication.state.expiry import GRACE_MS, NO_EXPIRY_MS, TAKEOVER_MS, Expiry, expiry_key, explicit_ms
@@ -32,8 +31,6 @@ from crdtmesh.replication.state.systems import Systems
 
 # How soon an expired state is checked again while this node is catching up, which takes a few round trips.
 _CATCH_UP_MS: Final = 200
-
-_DOUBT_SHOWN_NS: Final = 3_600 * 1_000_000_000
 
 
 class Voters(Protocol):
@@ -51,9 +48,6 @@ class Voters(Protocol):
     def has_heard_all(self) -> bool:
         """Whether this node has fetched the writes of all voters since their links came up, and all still answer."""
 
-    def may_lack_writes(self) -> bool:
-        """Whether a voter is missing, or this node is catching up with it."""
-
     def has_just_healed(self) -> bool:
         """Whether all voters are linked, but for so short a time that their hosts may still be unknown."""
 
@@ -65,6 +59,7 @@ class Lifetimes:
         ttls: the ttl of each template that has a host on a live node, or 0 if it has none. The key is that of the
             template's own state. See `declare`.
         is_supported: returns whether every member renews lifetimes. The runtime sets it; until then nothing expires.
+        restart_listeners: called with each expired entry that is emptied for a write. They must not change the replica.
     """
 
     def __init__(self, systems: Systems, expiry: Expiry, voters: Voters) -> None:
@@ -74,8 +69,7 @@ class Lifetimes:
         self.ttls: Mapping[EntryKey, int] = {}
         self._last_ttls: dict[EntryKey, int] = {}
         self.is_supported: Callable[[], bool] = lambda: False
-        self._doubtful_restart: EntryKey | None = None
-        self._doubt_ns = 0
+        self.restart_listeners: Final[list[Callable[[EntryKey], None]]] = []
         expiry.delay_ms = self.delay_ms
 
     def declare(self, ttls: Mapping[EntryKey, int]) -> None:
@@ -230,19 +224,6 @@ class Lifetimes:
     def may_be_in_use(self, state: EntryKey) -> bool:
         """Whether a hidden state may have a change that its lifetime does not show, or that has not arrived."""
         return self.is_obsolete(state) or self._voters.has_just_healed() or not self._voters.has_heard_all()
-
-    def restarted(self, key: EntryKey) -> None:
-        """Records that an expired entry was emptied for an update, which is wrong if a missing voter has extended it.
-
-        Continuing the entry instead would keep every rate limiter from resetting while one voter is down.
-        """
-        if key.system != MESH_SYSTEM and SEPARATOR not in key.key and self._voters.may_lack_writes():
-            self._doubtful_restart = key
-            self._doubt_ns = self._expiry.now_ns
-
-    def doubtful_restart(self) -> EntryKey | None:
-        """Returns the last entry of the past hour that was emptied although its ttl may have been extended."""
-        return self._doubtful_restart if self._expiry.now_ns < self._doubt_ns + _DOUBT_SHOWN_NS else None
 
 
 def _was_emptied_during_turn(entry: Entry) -> bool:

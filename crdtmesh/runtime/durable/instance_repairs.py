@@ -83,10 +83,14 @@ class InstanceRepairs:
         for writer, instance in self._instances.losing_writes(key):
             if writer == self._kernel.replica.replica_id or writer in self._kernel.earlier_runs:
                 self._lost.add(key)
-                if has_just_lost:
+                if has_just_lost and self._has_met_a_peer():
                     self._record(instance)
             if not self._instances.is_recorded(instance):
                 self._suspect(instance)
+
+    def _has_met_a_peer(self) -> bool:
+        """Only a peer's write can win. Before the first link, a change is the replay of this node's own log."""
+        return bool(self._kernel.replica.lease.linked_peers()) or self._kernel.standing.parted_ns is not None
 
     def _record(self, instance: ActorAddress) -> None:
         with suppress(ReplicationError):  # this node is read-only, and the others check the instance too

@@ -22,6 +22,7 @@ from crdtmesh.runtime.registry.kernel import Kernel, Need
 from crdtmesh.runtime.state.history.archiving import check_interval_ms
 from crdtmesh.runtime.state.history.reading import EventsLost, entries_of, has_events_before, tail_in
 from crdtmesh.runtime.turns.history_writes import history_time_ms, may_truncate
+from crdtmesh.runtime.turns.superseded_states import replaced_values_of
 
 SWEEP_MARK: Final = f"{SEPARATOR}ageing"
 """Marks a key in the scheduler's heap as the next check for expired history events of an actor or template."""
@@ -88,7 +89,7 @@ class RetentionSweep:
             self._schedule_next(key)
 
     def _companions_of(self, key: EntryKey) -> Sequence[EntryKey]:
-        """Returns the entries with an actor's history, which must be removed when its state expires.
+        """Returns the entries with an actor's history or a register's replaced values, which expire with it.
 
         Also reports the loss of the events, so that projections that have not applied them list them as missed.
         """
@@ -97,7 +98,7 @@ class RetentionSweep:
         kernel = self._kernel
         if last := tail_in(kernel.replica, key).last:
             kernel.delegate(Need.EVENTS_LOST, EventsLost(key, last, True), kernel.now_ns)
-        return entries_of(kernel.replica, key)
+        return [*entries_of(kernel.replica, key), *replaced_values_of(kernel.replica, key)]
 
     def _schedule_next(self, key: EntryKey) -> None:
         """Schedules the next check of an actor or template for expired events."""

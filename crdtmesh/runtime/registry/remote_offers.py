@@ -10,7 +10,7 @@ from itertools import islice
 from typing import Final
 
 from crdtmesh.runtime.address import ActorAddress, declared_as
-from crdtmesh.runtime.definition import Channel, Kind, StateKind
+from crdtmesh.runtime.definition import Channel, Kind
 from crdtmesh.runtime.messages import ActorOffer, Offers
 
 # The most known names that are searched for a "did you mean" suggestion. A comparison costs about 5 µs, so a search
@@ -30,7 +30,7 @@ class RemoteOffers:
         self._nodes: dict[ActorAddress, tuple[str, ...]] = {}
         self._offers: dict[ActorAddress, ActorOffer] = {}
         self.templates: set[ActorAddress] = set()
-        self.has_crdt_actors = False
+        self.has_write_levels = False
         self._last_with_retries: dict[ActorAddress, ActorOffer] = {}
         self._by_actor: dict[ActorAddress, dict[str, ActorOffer]] = {}
         self._consumers: dict[tuple[ActorAddress, str], list[tuple[str, int]]] = {}
@@ -64,7 +64,7 @@ class RemoteOffers:
                     self._consumers.setdefault((offer.address, action), []).append((node, host))
         self._nodes = {address: tuple(names) for address, names in nodes.items()}
         self.templates = {address for address, offer in self._offers.items() if offer.kind is Kind.UNNAMED}
-        self.has_crdt_actors = any(offer.state is StateKind.MERGED for offer in self._offers.values())
+        self.has_write_levels = any(offer.write_level for offer in self._offers.values())
         for address, offer in self._offers.items():
             if offer.retries:
                 self._last_with_retries[address] = offer

@@ -59,8 +59,7 @@ class Unplaced:
             return False
         turn.phase = TurnPhase.QUEUED
         turn.tried = ()
-        waited_ns = now_ns - (turn.place_until_ns - PLACE_WAIT_NS)
-        again_ns = now_ns + max(RETRY_NS, waited_ns // RETRY_PART)
+        again_ns = now_ns + max(RETRY_NS, waited_ns(turn, now_ns) // RETRY_PART)
         heappush(self._waiting, (again_ns, turn.number))
         self._timers.arm_by(TimedTask.RETRY, again_ns)
         return True
@@ -88,3 +87,8 @@ class Unplaced:
     def next_ns(self) -> int | None:
         """Returns when the next attempt is due; None if no call is waiting."""
         return self._waiting[0][0] if self._waiting else None
+
+
+def waited_ns(turn: Turn, now_ns: int) -> int:
+    """Returns how long a call has waited for a host or peer."""
+    return now_ns - (turn.place_until_ns - PLACE_WAIT_NS) if turn.place_until_ns else 0

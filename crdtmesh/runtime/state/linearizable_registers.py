@@ -13,11 +13,12 @@ voters remember the ballots that they promised.
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 
+from crdtmesh.common.register_format import LINEARIZABLE_URL, VERSION_BYTES
 from crdtmesh.crdts.core import values
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.registers.register_lww import RegisterStore
 from crdtmesh.replication.agreement.ballots import Ballot
-from crdtmesh.replication.agreement.registers import LINEARIZABLE_URL, VERSION_BYTES, current_state, plain
+from crdtmesh.replication.agreement.registers import current_state, plain
 from crdtmesh.replication.state.entry import EntryView
 from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.opaque_state import OpaqueState

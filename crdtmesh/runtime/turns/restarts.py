@@ -34,13 +34,18 @@ class Restarts:
 
     def _removed(self, state: EntryKey) -> None:
         activation = self._activations.get(state)
-        if activation is not None and (activation.asks_majority or activation.definition.ttl_ms):
+        if activation is not None and activation.ignores_state:
+            activation.ignores_state = False  # the instance has started again already
+        elif activation is not None and (activation.asks_majority or activation.definition.ttl_ms):
             activation.has_lost_state = True
 
     def is_due(self, activation: Activation) -> bool:
         """Whether `begin` must precede the next call. First removes or continues a state that has expired."""
         if activation.definition.ttl_ms and activation.view is None and activation.key is not None:
             self._replica.end_expired(activation.key, is_linearizable=activation.asks_majority)
+            looks_expired = not activation.asks_majority and self._replica.would_empty(activation.key)
+            activation.has_lost_state |= looks_expired and not activation.ignores_state
+            activation.ignores_state = looks_expired
         return activation.has_lost_state
 
     def begin(self, activation: Activation) -> bool:

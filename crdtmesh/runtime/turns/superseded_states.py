@@ -9,6 +9,9 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.errors import LimitExceeded
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
+from crdtmesh.runtime.registry.state_entries import holds_register_values
+from crdtmesh.runtime.state.linearizable_registers import RegisterValue, state_of
+from crdtmesh.runtime.state.opaque_state import SIBLINGS_TYPE, save_sibling
 from crdtmesh.runtime.turns import revisions
 
 
@@ -26,6 +29,19 @@ def save_superseded(replica: Replica, key: EntryKey, operations: Sequence[Operat
         # Apply the operations one by one, because together they may exceed the size of an entry.
         for operation in operations:
             _apply_evicting(replica, key, operation, wall_ms)
+
+
+def save_replaced(replica: Replica, key: EntryKey, replaced: RegisterValue, writer: bytes, *, wall_ms: int) -> None:
+    """Saves a register's value that a write without a ballot replaces. Raises like `save_superseded`."""
+    if replaced.value is not None:
+        put = save_sibling(f"{replaced.version:016x}-{writer.hex()}", state_of(*replaced))
+        save_superseded(replica, key._replace(type_name=SIBLINGS_TYPE), [put], wall_ms=wall_ms)
+
+
+def replaced_values_of(replica: Replica, key: EntryKey) -> list[EntryKey]:
+    """Returns the map that `save_replaced` has written for a register, if any. It is removed with the register."""
+    view = replica.read(key._replace(type_name=SIBLINGS_TYPE))
+    return [view.key] if view is not None and holds_register_values(view) else []
 
 
 def _apply_evicting(replica: Replica, key: EntryKey, operation: Operation, wall_ms: int) -> None:

@@ -187,6 +187,24 @@ class SecurityStatus:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class StandingStatus:
+    """How good a node's copy of the data is, and what the node still lacks.
+
+    Attributes:
+        name: `current`, `expecting`, `behind`, `lagging`, `offline`, `empty` or `incomplete`. Nodes up to 0.9.0 report
+            none.
+        sources: the peers that have yet to list or to send what the node has missed.
+        missing_events: the most replication events that it lacks of one source.
+        lacks_directory: whether they may concern instances, subscriptions, timers, pauses or jobs.
+    """
+
+    name: str = ""
+    sources: tuple[str, ...] = ()
+    missing_events: int = 0
+    lacks_directory: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class MajorityStatus:
     """The nodes that count in majorities.
 
@@ -346,6 +364,7 @@ class NodeStatus:
         counters: by name.
         security: of its links and its gossip.
         lags: the replication lag of the peers that report it.
+        standing: how good its copy of the data is.
         majority: the nodes that count in majorities.
         is_compiled: whether the node is a compiled build, which needs less CPU time.
         storage: its store and its encryption.
@@ -373,6 +392,7 @@ class NodeStatus:
     security: SecurityStatus
     lags: tuple[PeerLag, ...] = ()
     majority: MajorityStatus = MajorityStatus()
+    standing: StandingStatus = StandingStatus()
     is_compiled: bool = False
     storage: StorageStatus = StorageStatus()
     work: tuple[WorkStatus, ...] = ()

@@ -6,9 +6,11 @@ The modules that do the conversion are imported on first use.
 from __future__ import annotations
 
 import base64
+import contextlib
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
+from crdtmesh.common.register_format import LINEARIZABLE_URL, VERSION_BYTES
 from crdtmesh.common.terminal_text import json_text
 
 if TYPE_CHECKING:
@@ -32,8 +34,10 @@ def plain_json(value: Any) -> Any:
 
     An opaque state (type URL, bytes and tags) is shown like a message in `payload_json`. If it is JSON, it appears as
     `value` next to `@type`. Its tags appear as `@tags`. Maps of opaque states, such as revisions, are converted
-    recursively.
+    recursively. A linearizable register's replaced value is shown as that value.
     """
+    from crdtmesh.crdts.core.values import decode
+    from crdtmesh.crdts.errors import CodecError
     from crdtmesh.crdts.json_form import json_form
     from crdtmesh.sdk.entries.read_values import JsonState
 
@@ -43,6 +47,9 @@ def plain_json(value: Any) -> Any:
         return payload_json(value)
     match value:
         case [str(type_url), bytes(data), Mapping() as tags] if "/" in type_url:
+            if type_url == LINEARIZABLE_URL:
+                with contextlib.suppress(CodecError):
+                    return json_form(decode(data[VERSION_BYTES:]))
             state = _opaque_json(type_url, data)
             state |= {"@tags": dict(tags)} if tags else {}
             return state

@@ -66,6 +66,14 @@ function stateOf(member) {
   return { text: "alive", tone: "" };
 }
 
+/** Adds the standing of the queried node's copy to its state, unless the copy is current. */
+function withStanding(state, standing) {
+  if (!standing?.name || standing.name === "current") return state;
+  const missing = standing.missing_events > 0 ? `${standing.missing_events.toLocaleString("en")} events ` : "";
+  const fetching = standing.sources.length ? `, fetching ${missing}from ${listed(standing.sources)}` : "";
+  return { ...state, note: [state.note, `standing: ${standing.name}${fetching}`].filter(Boolean).join("; ") };
+}
+
 function certificateOf(endsS, status) {
   if (!endsS) return status.security.are_links_encrypted ? "unknown" : "no certificate";
   const leftMs = endsS * 1000 - Date.now();
@@ -110,7 +118,7 @@ const TONES = ["cut", "slow", "", "made"];
 export function Members({ status, members }) {
   // Gossip forgets a dead member after a while, but it stays a voter.
   const forgotten = status.majority.voters.filter((name) => !members.some((member) => member.name === name));
-  const rows = [...members, ...forgotten.map((name) => ({ name, state: "unreachable" }))].map((member) => ({ member, state: stateOf(member) }));
+  const rows = [...members, ...forgotten.map((name) => ({ name, state: "unreachable" }))].map((member) => ({ member, state: withStanding(stateOf(member), member.name === status.name && status.standing) }));
   rows.sort((one, other) => TONES.indexOf(one.state.tone) - TONES.indexOf(other.state.tone) || byName(one.member.name, other.member.name));
   const hasVersions = members.some((member) => member.version); // an older node reports none
   const [count, draw] = useState(FIRST_ROWS);

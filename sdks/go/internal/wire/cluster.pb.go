@@ -350,8 +350,10 @@ type StatusResponse struct {
 	LocalHosts *uint32 `protobuf:"varint,70,opt,name=local_hosts,json=localHosts,proto3,oneof" json:"local_hosts,omitempty"`
 	// The members that run an older version, each with the earliest version whose features wait for it.
 	AwaitedMembers map[string]string `protobuf:"bytes,71,rep,name=awaited_members,json=awaitedMembers,proto3" json:"awaited_members,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Nodes up to 0.9.0 do not set it.
+	Standing      *StandingStatus `protobuf:"bytes,80,opt,name=standing,proto3" json:"standing,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
@@ -587,6 +589,86 @@ func (x *StatusResponse) GetAwaitedMembers() map[string]string {
 	return nil
 }
 
+func (x *StatusResponse) GetStanding() *StandingStatus {
+	if x != nil {
+		return x.Standing
+	}
+	return nil
+}
+
+// How good a node's copy of the data is, and what the node still lacks.
+type StandingStatus struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// "current", "expecting", "behind", "lagging", "offline", "empty" or "incomplete".
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The peers that have yet to list or to send what the node has missed.
+	Sources []string `protobuf:"bytes,2,rep,name=sources,proto3" json:"sources,omitempty"`
+	// The most replication events that it lacks of one source.
+	MissingEvents uint64 `protobuf:"varint,3,opt,name=missing_events,json=missingEvents,proto3" json:"missing_events,omitempty"`
+	// Whether they may concern instances, subscriptions, timers, pauses or jobs.
+	LacksDirectory bool `protobuf:"varint,4,opt,name=lacks_directory,json=lacksDirectory,proto3" json:"lacks_directory,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *StandingStatus) Reset() {
+	*x = StandingStatus{}
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StandingStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StandingStatus) ProtoMessage() {}
+
+func (x *StandingStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StandingStatus.ProtoReflect.Descriptor instead.
+func (*StandingStatus) Descriptor() ([]byte, []int) {
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *StandingStatus) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *StandingStatus) GetSources() []string {
+	if x != nil {
+		return x.Sources
+	}
+	return nil
+}
+
+func (x *StandingStatus) GetMissingEvents() uint64 {
+	if x != nil {
+		return x.MissingEvents
+	}
+	return 0
+}
+
+func (x *StandingStatus) GetLacksDirectory() bool {
+	if x != nil {
+		return x.LacksDirectory
+	}
+	return false
+}
+
 // Queued work that an operator has paused.
 type PauseStatus struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -604,7 +686,7 @@ type PauseStatus struct {
 
 func (x *PauseStatus) Reset() {
 	*x = PauseStatus{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[5]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -616,7 +698,7 @@ func (x *PauseStatus) String() string {
 func (*PauseStatus) ProtoMessage() {}
 
 func (x *PauseStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[5]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -629,7 +711,7 @@ func (x *PauseStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseStatus.ProtoReflect.Descriptor instead.
 func (*PauseStatus) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{5}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *PauseStatus) GetSystem() string {
@@ -687,7 +769,7 @@ type RemoteStatus struct {
 
 func (x *RemoteStatus) Reset() {
 	*x = RemoteStatus{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[6]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -699,7 +781,7 @@ func (x *RemoteStatus) String() string {
 func (*RemoteStatus) ProtoMessage() {}
 
 func (x *RemoteStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[6]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -712,7 +794,7 @@ func (x *RemoteStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoteStatus.ProtoReflect.Descriptor instead.
 func (*RemoteStatus) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{6}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *RemoteStatus) GetSystem() string {
@@ -776,7 +858,7 @@ type StorageStatus struct {
 
 func (x *StorageStatus) Reset() {
 	*x = StorageStatus{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[7]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -788,7 +870,7 @@ func (x *StorageStatus) String() string {
 func (*StorageStatus) ProtoMessage() {}
 
 func (x *StorageStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[7]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -801,7 +883,7 @@ func (x *StorageStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StorageStatus.ProtoReflect.Descriptor instead.
 func (*StorageStatus) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{7}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *StorageStatus) GetStore() string {
@@ -854,7 +936,7 @@ type UnheldStore struct {
 
 func (x *UnheldStore) Reset() {
 	*x = UnheldStore{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[8]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -866,7 +948,7 @@ func (x *UnheldStore) String() string {
 func (*UnheldStore) ProtoMessage() {}
 
 func (x *UnheldStore) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[8]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -879,7 +961,7 @@ func (x *UnheldStore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnheldStore.ProtoReflect.Descriptor instead.
 func (*UnheldStore) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{8}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *UnheldStore) GetNode() string {
@@ -923,7 +1005,7 @@ type PeerLag struct {
 
 func (x *PeerLag) Reset() {
 	*x = PeerLag{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[9]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -935,7 +1017,7 @@ func (x *PeerLag) String() string {
 func (*PeerLag) ProtoMessage() {}
 
 func (x *PeerLag) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[9]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -948,7 +1030,7 @@ func (x *PeerLag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerLag.ProtoReflect.Descriptor instead.
 func (*PeerLag) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{9}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *PeerLag) GetName() string {
@@ -995,7 +1077,7 @@ type MajorityStatus struct {
 
 func (x *MajorityStatus) Reset() {
 	*x = MajorityStatus{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[10]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1007,7 +1089,7 @@ func (x *MajorityStatus) String() string {
 func (*MajorityStatus) ProtoMessage() {}
 
 func (x *MajorityStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[10]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1020,7 +1102,7 @@ func (x *MajorityStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MajorityStatus.ProtoReflect.Descriptor instead.
 func (*MajorityStatus) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{10}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *MajorityStatus) GetList() string {
@@ -1094,7 +1176,7 @@ type SecurityStatus struct {
 
 func (x *SecurityStatus) Reset() {
 	*x = SecurityStatus{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[11]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1106,7 +1188,7 @@ func (x *SecurityStatus) String() string {
 func (*SecurityStatus) ProtoMessage() {}
 
 func (x *SecurityStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[11]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1119,7 +1201,7 @@ func (x *SecurityStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecurityStatus.ProtoReflect.Descriptor instead.
 func (*SecurityStatus) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{11}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SecurityStatus) GetLinksEncrypted() bool {
@@ -1163,7 +1245,7 @@ type PeerStatus struct {
 
 func (x *PeerStatus) Reset() {
 	*x = PeerStatus{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[12]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1175,7 +1257,7 @@ func (x *PeerStatus) String() string {
 func (*PeerStatus) ProtoMessage() {}
 
 func (x *PeerStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[12]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1188,7 +1270,7 @@ func (x *PeerStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerStatus.ProtoReflect.Descriptor instead.
 func (*PeerStatus) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *PeerStatus) GetName() string {
@@ -1235,7 +1317,7 @@ type SystemStatus struct {
 
 func (x *SystemStatus) Reset() {
 	*x = SystemStatus{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[13]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1247,7 +1329,7 @@ func (x *SystemStatus) String() string {
 func (*SystemStatus) ProtoMessage() {}
 
 func (x *SystemStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[13]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1260,7 +1342,7 @@ func (x *SystemStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SystemStatus.ProtoReflect.Descriptor instead.
 func (*SystemStatus) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SystemStatus) GetSystem() string {
@@ -1309,7 +1391,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[14]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1321,7 +1403,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[14]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1334,7 +1416,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RemoveMemberRequest) GetName() string {
@@ -1361,7 +1443,7 @@ type RemoveMemberResponse struct {
 
 func (x *RemoveMemberResponse) Reset() {
 	*x = RemoveMemberResponse{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[15]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1373,7 +1455,7 @@ func (x *RemoveMemberResponse) String() string {
 func (*RemoveMemberResponse) ProtoMessage() {}
 
 func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[15]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1386,7 +1468,7 @@ func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberResponse.ProtoReflect.Descriptor instead.
 func (*RemoveMemberResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RemoveMemberResponse) GetSystems() []string {
@@ -1408,7 +1490,7 @@ type ReclaimRequest struct {
 
 func (x *ReclaimRequest) Reset() {
 	*x = ReclaimRequest{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[16]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1420,7 +1502,7 @@ func (x *ReclaimRequest) String() string {
 func (*ReclaimRequest) ProtoMessage() {}
 
 func (x *ReclaimRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[16]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1433,7 +1515,7 @@ func (x *ReclaimRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReclaimRequest.ProtoReflect.Descriptor instead.
 func (*ReclaimRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ReclaimRequest) GetDryRun() bool {
@@ -1466,7 +1548,7 @@ type ReclaimResponse struct {
 
 func (x *ReclaimResponse) Reset() {
 	*x = ReclaimResponse{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[17]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1478,7 +1560,7 @@ func (x *ReclaimResponse) String() string {
 func (*ReclaimResponse) ProtoMessage() {}
 
 func (x *ReclaimResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[17]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1491,7 +1573,7 @@ func (x *ReclaimResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReclaimResponse.ProtoReflect.Descriptor instead.
 func (*ReclaimResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ReclaimResponse) GetCounters() []*StrandedCounter {
@@ -1535,7 +1617,7 @@ type StrandedCounter struct {
 
 func (x *StrandedCounter) Reset() {
 	*x = StrandedCounter{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[18]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1547,7 +1629,7 @@ func (x *StrandedCounter) String() string {
 func (*StrandedCounter) ProtoMessage() {}
 
 func (x *StrandedCounter) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[18]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1560,7 +1642,7 @@ func (x *StrandedCounter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StrandedCounter.ProtoReflect.Descriptor instead.
 func (*StrandedCounter) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *StrandedCounter) GetSystem() string {
@@ -1603,7 +1685,7 @@ type RevokeRequest struct {
 
 func (x *RevokeRequest) Reset() {
 	*x = RevokeRequest{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[19]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1615,7 +1697,7 @@ func (x *RevokeRequest) String() string {
 func (*RevokeRequest) ProtoMessage() {}
 
 func (x *RevokeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[19]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1628,7 +1710,7 @@ func (x *RevokeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeRequest.ProtoReflect.Descriptor instead.
 func (*RevokeRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *RevokeRequest) GetRecords() string {
@@ -1663,7 +1745,7 @@ type RevokeResponse struct {
 
 func (x *RevokeResponse) Reset() {
 	*x = RevokeResponse{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[20]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1675,7 +1757,7 @@ func (x *RevokeResponse) String() string {
 func (*RevokeResponse) ProtoMessage() {}
 
 func (x *RevokeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[20]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1688,7 +1770,7 @@ func (x *RevokeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeResponse.ProtoReflect.Descriptor instead.
 func (*RevokeResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *RevokeResponse) GetRecords() string {
@@ -1734,7 +1816,7 @@ type LeaveRequest struct {
 
 func (x *LeaveRequest) Reset() {
 	*x = LeaveRequest{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[21]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1746,7 +1828,7 @@ func (x *LeaveRequest) String() string {
 func (*LeaveRequest) ProtoMessage() {}
 
 func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[21]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1759,7 +1841,7 @@ func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveRequest.ProtoReflect.Descriptor instead.
 func (*LeaveRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 type LeaveResponse struct {
@@ -1770,7 +1852,7 @@ type LeaveResponse struct {
 
 func (x *LeaveResponse) Reset() {
 	*x = LeaveResponse{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[22]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1782,7 +1864,7 @@ func (x *LeaveResponse) String() string {
 func (*LeaveResponse) ProtoMessage() {}
 
 func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[22]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1795,7 +1877,7 @@ func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveResponse.ProtoReflect.Descriptor instead.
 func (*LeaveResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 type ExplainRequest struct {
@@ -1810,7 +1892,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[23]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1822,7 +1904,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[23]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1835,7 +1917,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{23}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ExplainRequest) GetKey() *StateKey {
@@ -1877,7 +1959,7 @@ type ExplainResponse struct {
 
 func (x *ExplainResponse) Reset() {
 	*x = ExplainResponse{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[24]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1889,7 +1971,7 @@ func (x *ExplainResponse) String() string {
 func (*ExplainResponse) ProtoMessage() {}
 
 func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[24]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1902,7 +1984,7 @@ func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse.ProtoReflect.Descriptor instead.
 func (*ExplainResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{24}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ExplainResponse) GetKey() *StateKey {
@@ -1999,7 +2081,7 @@ type EntryWriter struct {
 
 func (x *EntryWriter) Reset() {
 	*x = EntryWriter{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[25]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2011,7 +2093,7 @@ func (x *EntryWriter) String() string {
 func (*EntryWriter) ProtoMessage() {}
 
 func (x *EntryWriter) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[25]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2024,7 +2106,7 @@ func (x *EntryWriter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntryWriter.ProtoReflect.Descriptor instead.
 func (*EntryWriter) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{25}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *EntryWriter) GetReplicaId() string {
@@ -2093,7 +2175,7 @@ type DotInterval struct {
 
 func (x *DotInterval) Reset() {
 	*x = DotInterval{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[26]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2105,7 +2187,7 @@ func (x *DotInterval) String() string {
 func (*DotInterval) ProtoMessage() {}
 
 func (x *DotInterval) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[26]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2118,7 +2200,7 @@ func (x *DotInterval) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DotInterval.ProtoReflect.Descriptor instead.
 func (*DotInterval) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{26}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *DotInterval) GetFirst() uint64 {
@@ -2147,7 +2229,7 @@ type ChangesRequest struct {
 
 func (x *ChangesRequest) Reset() {
 	*x = ChangesRequest{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[27]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2159,7 +2241,7 @@ func (x *ChangesRequest) String() string {
 func (*ChangesRequest) ProtoMessage() {}
 
 func (x *ChangesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[27]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2172,7 +2254,7 @@ func (x *ChangesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangesRequest.ProtoReflect.Descriptor instead.
 func (*ChangesRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{27}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ChangesRequest) GetKey() *StateKey {
@@ -2202,7 +2284,7 @@ type ChangesResponse struct {
 
 func (x *ChangesResponse) Reset() {
 	*x = ChangesResponse{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[28]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2214,7 +2296,7 @@ func (x *ChangesResponse) String() string {
 func (*ChangesResponse) ProtoMessage() {}
 
 func (x *ChangesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[28]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2227,7 +2309,7 @@ func (x *ChangesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangesResponse.ProtoReflect.Descriptor instead.
 func (*ChangesResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{28}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ChangesResponse) GetKey() *StateKey {
@@ -2273,7 +2355,7 @@ type EntryChange struct {
 
 func (x *EntryChange) Reset() {
 	*x = EntryChange{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[29]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2285,7 +2367,7 @@ func (x *EntryChange) String() string {
 func (*EntryChange) ProtoMessage() {}
 
 func (x *EntryChange) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[29]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2298,7 +2380,7 @@ func (x *EntryChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntryChange.ProtoReflect.Descriptor instead.
 func (*EntryChange) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{29}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *EntryChange) GetAtMs() int64 {
@@ -2360,7 +2442,7 @@ type Revision struct {
 
 func (x *Revision) Reset() {
 	*x = Revision{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[30]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2372,7 +2454,7 @@ func (x *Revision) String() string {
 func (*Revision) ProtoMessage() {}
 
 func (x *Revision) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[30]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2385,7 +2467,7 @@ func (x *Revision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revision.ProtoReflect.Descriptor instead.
 func (*Revision) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{30}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Revision) GetNumber() uint64 {
@@ -2426,7 +2508,7 @@ type WorkStatus struct {
 
 func (x *WorkStatus) Reset() {
 	*x = WorkStatus{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[31]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2438,7 +2520,7 @@ func (x *WorkStatus) String() string {
 func (*WorkStatus) ProtoMessage() {}
 
 func (x *WorkStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[31]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2451,7 +2533,7 @@ func (x *WorkStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkStatus.ProtoReflect.Descriptor instead.
 func (*WorkStatus) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{31}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *WorkStatus) GetKind() string {
@@ -2538,7 +2620,7 @@ type SourceLag struct {
 
 func (x *SourceLag) Reset() {
 	*x = SourceLag{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[32]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2550,7 +2632,7 @@ func (x *SourceLag) String() string {
 func (*SourceLag) ProtoMessage() {}
 
 func (x *SourceLag) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[32]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2563,7 +2645,7 @@ func (x *SourceLag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SourceLag.ProtoReflect.Descriptor instead.
 func (*SourceLag) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{32}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *SourceLag) GetSystem() string {
@@ -2644,8 +2726,7 @@ const file_crdtmesh_v1_cluster_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\")\n" +
 	"\rStatusRequest\x12\x18\n" +
-	"\adigests\x18\x01 \x01(\bR\adigests\"\xcd\n" +
-	"\n" +
+	"\adigests\x18\x01 \x01(\bR\adigests\"\x86\v\n" +
 	"\x0eStatusResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\tR\acluster\x12\x18\n" +
@@ -2678,14 +2759,20 @@ const file_crdtmesh_v1_cluster_proto_rawDesc = "" +
 	"\x12knows_init_effects\x189 \x01(\bR\x10knowsInitEffects\x12$\n" +
 	"\vlocal_hosts\x18F \x01(\rH\x00R\n" +
 	"localHosts\x88\x01\x01\x12X\n" +
-	"\x0fawaited_members\x18G \x03(\v2/.crdtmesh.v1.StatusResponse.AwaitedMembersEntryR\x0eawaitedMembers\x1a;\n" +
+	"\x0fawaited_members\x18G \x03(\v2/.crdtmesh.v1.StatusResponse.AwaitedMembersEntryR\x0eawaitedMembers\x127\n" +
+	"\bstanding\x18P \x01(\v2\x1b.crdtmesh.v1.StandingStatusR\bstanding\x1a;\n" +
 	"\rCountersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1aA\n" +
 	"\x13AwaitedMembersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x0e\n" +
-	"\f_local_hosts\"\x86\x01\n" +
+	"\f_local_hosts\"\x8e\x01\n" +
+	"\x0eStandingStatus\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
+	"\asources\x18\x02 \x03(\tR\asources\x12%\n" +
+	"\x0emissing_events\x18\x03 \x01(\x04R\rmissingEvents\x12'\n" +
+	"\x0flacks_directory\x18\x04 \x01(\bR\x0elacksDirectory\"\x86\x01\n" +
 	"\vPauseStatus\x12\x16\n" +
 	"\x06system\x18\x01 \x01(\tR\x06system\x12\x14\n" +
 	"\x05actor\x18\x02 \x01(\tR\x05actor\x12\x16\n" +
@@ -2862,101 +2949,103 @@ func file_crdtmesh_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_crdtmesh_v1_cluster_proto_rawDescData
 }
 
-var file_crdtmesh_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
+var file_crdtmesh_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
 var file_crdtmesh_v1_cluster_proto_goTypes = []any{
 	(*MembersRequest)(nil),       // 0: crdtmesh.v1.MembersRequest
 	(*MembersResponse)(nil),      // 1: crdtmesh.v1.MembersResponse
 	(*Member)(nil),               // 2: crdtmesh.v1.Member
 	(*StatusRequest)(nil),        // 3: crdtmesh.v1.StatusRequest
 	(*StatusResponse)(nil),       // 4: crdtmesh.v1.StatusResponse
-	(*PauseStatus)(nil),          // 5: crdtmesh.v1.PauseStatus
-	(*RemoteStatus)(nil),         // 6: crdtmesh.v1.RemoteStatus
-	(*StorageStatus)(nil),        // 7: crdtmesh.v1.StorageStatus
-	(*UnheldStore)(nil),          // 8: crdtmesh.v1.UnheldStore
-	(*PeerLag)(nil),              // 9: crdtmesh.v1.PeerLag
-	(*MajorityStatus)(nil),       // 10: crdtmesh.v1.MajorityStatus
-	(*SecurityStatus)(nil),       // 11: crdtmesh.v1.SecurityStatus
-	(*PeerStatus)(nil),           // 12: crdtmesh.v1.PeerStatus
-	(*SystemStatus)(nil),         // 13: crdtmesh.v1.SystemStatus
-	(*RemoveMemberRequest)(nil),  // 14: crdtmesh.v1.RemoveMemberRequest
-	(*RemoveMemberResponse)(nil), // 15: crdtmesh.v1.RemoveMemberResponse
-	(*ReclaimRequest)(nil),       // 16: crdtmesh.v1.ReclaimRequest
-	(*ReclaimResponse)(nil),      // 17: crdtmesh.v1.ReclaimResponse
-	(*StrandedCounter)(nil),      // 18: crdtmesh.v1.StrandedCounter
-	(*RevokeRequest)(nil),        // 19: crdtmesh.v1.RevokeRequest
-	(*RevokeResponse)(nil),       // 20: crdtmesh.v1.RevokeResponse
-	(*LeaveRequest)(nil),         // 21: crdtmesh.v1.LeaveRequest
-	(*LeaveResponse)(nil),        // 22: crdtmesh.v1.LeaveResponse
-	(*ExplainRequest)(nil),       // 23: crdtmesh.v1.ExplainRequest
-	(*ExplainResponse)(nil),      // 24: crdtmesh.v1.ExplainResponse
-	(*EntryWriter)(nil),          // 25: crdtmesh.v1.EntryWriter
-	(*DotInterval)(nil),          // 26: crdtmesh.v1.DotInterval
-	(*ChangesRequest)(nil),       // 27: crdtmesh.v1.ChangesRequest
-	(*ChangesResponse)(nil),      // 28: crdtmesh.v1.ChangesResponse
-	(*EntryChange)(nil),          // 29: crdtmesh.v1.EntryChange
-	(*Revision)(nil),             // 30: crdtmesh.v1.Revision
-	(*WorkStatus)(nil),           // 31: crdtmesh.v1.WorkStatus
-	(*SourceLag)(nil),            // 32: crdtmesh.v1.SourceLag
-	nil,                          // 33: crdtmesh.v1.Member.TagsEntry
-	nil,                          // 34: crdtmesh.v1.StatusResponse.CountersEntry
-	nil,                          // 35: crdtmesh.v1.StatusResponse.AwaitedMembersEntry
-	(*StateKey)(nil),             // 36: crdtmesh.v1.StateKey
-	(*Value)(nil),                // 37: crdtmesh.v1.Value
+	(*StandingStatus)(nil),       // 5: crdtmesh.v1.StandingStatus
+	(*PauseStatus)(nil),          // 6: crdtmesh.v1.PauseStatus
+	(*RemoteStatus)(nil),         // 7: crdtmesh.v1.RemoteStatus
+	(*StorageStatus)(nil),        // 8: crdtmesh.v1.StorageStatus
+	(*UnheldStore)(nil),          // 9: crdtmesh.v1.UnheldStore
+	(*PeerLag)(nil),              // 10: crdtmesh.v1.PeerLag
+	(*MajorityStatus)(nil),       // 11: crdtmesh.v1.MajorityStatus
+	(*SecurityStatus)(nil),       // 12: crdtmesh.v1.SecurityStatus
+	(*PeerStatus)(nil),           // 13: crdtmesh.v1.PeerStatus
+	(*SystemStatus)(nil),         // 14: crdtmesh.v1.SystemStatus
+	(*RemoveMemberRequest)(nil),  // 15: crdtmesh.v1.RemoveMemberRequest
+	(*RemoveMemberResponse)(nil), // 16: crdtmesh.v1.RemoveMemberResponse
+	(*ReclaimRequest)(nil),       // 17: crdtmesh.v1.ReclaimRequest
+	(*ReclaimResponse)(nil),      // 18: crdtmesh.v1.ReclaimResponse
+	(*StrandedCounter)(nil),      // 19: crdtmesh.v1.StrandedCounter
+	(*RevokeRequest)(nil),        // 20: crdtmesh.v1.RevokeRequest
+	(*RevokeResponse)(nil),       // 21: crdtmesh.v1.RevokeResponse
+	(*LeaveRequest)(nil),         // 22: crdtmesh.v1.LeaveRequest
+	(*LeaveResponse)(nil),        // 23: crdtmesh.v1.LeaveResponse
+	(*ExplainRequest)(nil),       // 24: crdtmesh.v1.ExplainRequest
+	(*ExplainResponse)(nil),      // 25: crdtmesh.v1.ExplainResponse
+	(*EntryWriter)(nil),          // 26: crdtmesh.v1.EntryWriter
+	(*DotInterval)(nil),          // 27: crdtmesh.v1.DotInterval
+	(*ChangesRequest)(nil),       // 28: crdtmesh.v1.ChangesRequest
+	(*ChangesResponse)(nil),      // 29: crdtmesh.v1.ChangesResponse
+	(*EntryChange)(nil),          // 30: crdtmesh.v1.EntryChange
+	(*Revision)(nil),             // 31: crdtmesh.v1.Revision
+	(*WorkStatus)(nil),           // 32: crdtmesh.v1.WorkStatus
+	(*SourceLag)(nil),            // 33: crdtmesh.v1.SourceLag
+	nil,                          // 34: crdtmesh.v1.Member.TagsEntry
+	nil,                          // 35: crdtmesh.v1.StatusResponse.CountersEntry
+	nil,                          // 36: crdtmesh.v1.StatusResponse.AwaitedMembersEntry
+	(*StateKey)(nil),             // 37: crdtmesh.v1.StateKey
+	(*Value)(nil),                // 38: crdtmesh.v1.Value
 }
 var file_crdtmesh_v1_cluster_proto_depIdxs = []int32{
 	2,  // 0: crdtmesh.v1.MembersResponse.members:type_name -> crdtmesh.v1.Member
-	33, // 1: crdtmesh.v1.Member.tags:type_name -> crdtmesh.v1.Member.TagsEntry
-	12, // 2: crdtmesh.v1.StatusResponse.peers:type_name -> crdtmesh.v1.PeerStatus
-	13, // 3: crdtmesh.v1.StatusResponse.systems:type_name -> crdtmesh.v1.SystemStatus
-	34, // 4: crdtmesh.v1.StatusResponse.counters:type_name -> crdtmesh.v1.StatusResponse.CountersEntry
-	11, // 5: crdtmesh.v1.StatusResponse.security:type_name -> crdtmesh.v1.SecurityStatus
-	9,  // 6: crdtmesh.v1.StatusResponse.lags:type_name -> crdtmesh.v1.PeerLag
-	10, // 7: crdtmesh.v1.StatusResponse.majority:type_name -> crdtmesh.v1.MajorityStatus
-	7,  // 8: crdtmesh.v1.StatusResponse.storage:type_name -> crdtmesh.v1.StorageStatus
-	31, // 9: crdtmesh.v1.StatusResponse.work:type_name -> crdtmesh.v1.WorkStatus
-	32, // 10: crdtmesh.v1.StatusResponse.consumer_lags:type_name -> crdtmesh.v1.SourceLag
-	32, // 11: crdtmesh.v1.StatusResponse.projection_lags:type_name -> crdtmesh.v1.SourceLag
-	6,  // 12: crdtmesh.v1.StatusResponse.remotes:type_name -> crdtmesh.v1.RemoteStatus
-	5,  // 13: crdtmesh.v1.StatusResponse.pauses:type_name -> crdtmesh.v1.PauseStatus
-	35, // 14: crdtmesh.v1.StatusResponse.awaited_members:type_name -> crdtmesh.v1.StatusResponse.AwaitedMembersEntry
-	8,  // 15: crdtmesh.v1.StorageStatus.unheld:type_name -> crdtmesh.v1.UnheldStore
-	18, // 16: crdtmesh.v1.ReclaimResponse.counters:type_name -> crdtmesh.v1.StrandedCounter
-	36, // 17: crdtmesh.v1.ExplainRequest.key:type_name -> crdtmesh.v1.StateKey
-	36, // 18: crdtmesh.v1.ExplainResponse.key:type_name -> crdtmesh.v1.StateKey
-	37, // 19: crdtmesh.v1.ExplainResponse.value:type_name -> crdtmesh.v1.Value
-	25, // 20: crdtmesh.v1.ExplainResponse.writers:type_name -> crdtmesh.v1.EntryWriter
-	24, // 21: crdtmesh.v1.ExplainResponse.peer:type_name -> crdtmesh.v1.ExplainResponse
-	26, // 22: crdtmesh.v1.EntryWriter.live:type_name -> crdtmesh.v1.DotInterval
-	26, // 23: crdtmesh.v1.EntryWriter.applied:type_name -> crdtmesh.v1.DotInterval
-	26, // 24: crdtmesh.v1.EntryWriter.known:type_name -> crdtmesh.v1.DotInterval
-	36, // 25: crdtmesh.v1.ChangesRequest.key:type_name -> crdtmesh.v1.StateKey
-	36, // 26: crdtmesh.v1.ChangesResponse.key:type_name -> crdtmesh.v1.StateKey
-	29, // 27: crdtmesh.v1.ChangesResponse.changes:type_name -> crdtmesh.v1.EntryChange
-	30, // 28: crdtmesh.v1.ChangesResponse.revisions:type_name -> crdtmesh.v1.Revision
-	37, // 29: crdtmesh.v1.EntryChange.before:type_name -> crdtmesh.v1.Value
-	37, // 30: crdtmesh.v1.EntryChange.after:type_name -> crdtmesh.v1.Value
-	37, // 31: crdtmesh.v1.Revision.value:type_name -> crdtmesh.v1.Value
-	0,  // 32: crdtmesh.v1.Cluster.Members:input_type -> crdtmesh.v1.MembersRequest
-	3,  // 33: crdtmesh.v1.Cluster.Status:input_type -> crdtmesh.v1.StatusRequest
-	14, // 34: crdtmesh.v1.Cluster.RemoveMember:input_type -> crdtmesh.v1.RemoveMemberRequest
-	19, // 35: crdtmesh.v1.Cluster.Revoke:input_type -> crdtmesh.v1.RevokeRequest
-	16, // 36: crdtmesh.v1.Cluster.Reclaim:input_type -> crdtmesh.v1.ReclaimRequest
-	23, // 37: crdtmesh.v1.Cluster.Explain:input_type -> crdtmesh.v1.ExplainRequest
-	27, // 38: crdtmesh.v1.Cluster.Changes:input_type -> crdtmesh.v1.ChangesRequest
-	21, // 39: crdtmesh.v1.Cluster.Leave:input_type -> crdtmesh.v1.LeaveRequest
-	1,  // 40: crdtmesh.v1.Cluster.Members:output_type -> crdtmesh.v1.MembersResponse
-	4,  // 41: crdtmesh.v1.Cluster.Status:output_type -> crdtmesh.v1.StatusResponse
-	15, // 42: crdtmesh.v1.Cluster.RemoveMember:output_type -> crdtmesh.v1.RemoveMemberResponse
-	20, // 43: crdtmesh.v1.Cluster.Revoke:output_type -> crdtmesh.v1.RevokeResponse
-	17, // 44: crdtmesh.v1.Cluster.Reclaim:output_type -> crdtmesh.v1.ReclaimResponse
-	24, // 45: crdtmesh.v1.Cluster.Explain:output_type -> crdtmesh.v1.ExplainResponse
-	28, // 46: crdtmesh.v1.Cluster.Changes:output_type -> crdtmesh.v1.ChangesResponse
-	22, // 47: crdtmesh.v1.Cluster.Leave:output_type -> crdtmesh.v1.LeaveResponse
-	40, // [40:48] is the sub-list for method output_type
-	32, // [32:40] is the sub-list for method input_type
-	32, // [32:32] is the sub-list for extension type_name
-	32, // [32:32] is the sub-list for extension extendee
-	0,  // [0:32] is the sub-list for field type_name
+	34, // 1: crdtmesh.v1.Member.tags:type_name -> crdtmesh.v1.Member.TagsEntry
+	13, // 2: crdtmesh.v1.StatusResponse.peers:type_name -> crdtmesh.v1.PeerStatus
+	14, // 3: crdtmesh.v1.StatusResponse.systems:type_name -> crdtmesh.v1.SystemStatus
+	35, // 4: crdtmesh.v1.StatusResponse.counters:type_name -> crdtmesh.v1.StatusResponse.CountersEntry
+	12, // 5: crdtmesh.v1.StatusResponse.security:type_name -> crdtmesh.v1.SecurityStatus
+	10, // 6: crdtmesh.v1.StatusResponse.lags:type_name -> crdtmesh.v1.PeerLag
+	11, // 7: crdtmesh.v1.StatusResponse.majority:type_name -> crdtmesh.v1.MajorityStatus
+	8,  // 8: crdtmesh.v1.StatusResponse.storage:type_name -> crdtmesh.v1.StorageStatus
+	32, // 9: crdtmesh.v1.StatusResponse.work:type_name -> crdtmesh.v1.WorkStatus
+	33, // 10: crdtmesh.v1.StatusResponse.consumer_lags:type_name -> crdtmesh.v1.SourceLag
+	33, // 11: crdtmesh.v1.StatusResponse.projection_lags:type_name -> crdtmesh.v1.SourceLag
+	7,  // 12: crdtmesh.v1.StatusResponse.remotes:type_name -> crdtmesh.v1.RemoteStatus
+	6,  // 13: crdtmesh.v1.StatusResponse.pauses:type_name -> crdtmesh.v1.PauseStatus
+	36, // 14: crdtmesh.v1.StatusResponse.awaited_members:type_name -> crdtmesh.v1.StatusResponse.AwaitedMembersEntry
+	5,  // 15: crdtmesh.v1.StatusResponse.standing:type_name -> crdtmesh.v1.StandingStatus
+	9,  // 16: crdtmesh.v1.StorageStatus.unheld:type_name -> crdtmesh.v1.UnheldStore
+	19, // 17: crdtmesh.v1.ReclaimResponse.counters:type_name -> crdtmesh.v1.StrandedCounter
+	37, // 18: crdtmesh.v1.ExplainRequest.key:type_name -> crdtmesh.v1.StateKey
+	37, // 19: crdtmesh.v1.ExplainResponse.key:type_name -> crdtmesh.v1.StateKey
+	38, // 20: crdtmesh.v1.ExplainResponse.value:type_name -> crdtmesh.v1.Value
+	26, // 21: crdtmesh.v1.ExplainResponse.writers:type_name -> crdtmesh.v1.EntryWriter
+	25, // 22: crdtmesh.v1.ExplainResponse.peer:type_name -> crdtmesh.v1.ExplainResponse
+	27, // 23: crdtmesh.v1.EntryWriter.live:type_name -> crdtmesh.v1.DotInterval
+	27, // 24: crdtmesh.v1.EntryWriter.applied:type_name -> crdtmesh.v1.DotInterval
+	27, // 25: crdtmesh.v1.EntryWriter.known:type_name -> crdtmesh.v1.DotInterval
+	37, // 26: crdtmesh.v1.ChangesRequest.key:type_name -> crdtmesh.v1.StateKey
+	37, // 27: crdtmesh.v1.ChangesResponse.key:type_name -> crdtmesh.v1.StateKey
+	30, // 28: crdtmesh.v1.ChangesResponse.changes:type_name -> crdtmesh.v1.EntryChange
+	31, // 29: crdtmesh.v1.ChangesResponse.revisions:type_name -> crdtmesh.v1.Revision
+	38, // 30: crdtmesh.v1.EntryChange.before:type_name -> crdtmesh.v1.Value
+	38, // 31: crdtmesh.v1.EntryChange.after:type_name -> crdtmesh.v1.Value
+	38, // 32: crdtmesh.v1.Revision.value:type_name -> crdtmesh.v1.Value
+	0,  // 33: crdtmesh.v1.Cluster.Members:input_type -> crdtmesh.v1.MembersRequest
+	3,  // 34: crdtmesh.v1.Cluster.Status:input_type -> crdtmesh.v1.StatusRequest
+	15, // 35: crdtmesh.v1.Cluster.RemoveMember:input_type -> crdtmesh.v1.RemoveMemberRequest
+	20, // 36: crdtmesh.v1.Cluster.Revoke:input_type -> crdtmesh.v1.RevokeRequest
+	17, // 37: crdtmesh.v1.Cluster.Reclaim:input_type -> crdtmesh.v1.ReclaimRequest
+	24, // 38: crdtmesh.v1.Cluster.Explain:input_type -> crdtmesh.v1.ExplainRequest
+	28, // 39: crdtmesh.v1.Cluster.Changes:input_type -> crdtmesh.v1.ChangesRequest
+	22, // 40: crdtmesh.v1.Cluster.Leave:input_type -> crdtmesh.v1.LeaveRequest
+	1,  // 41: crdtmesh.v1.Cluster.Members:output_type -> crdtmesh.v1.MembersResponse
+	4,  // 42: crdtmesh.v1.Cluster.Status:output_type -> crdtmesh.v1.StatusResponse
+	16, // 43: crdtmesh.v1.Cluster.RemoveMember:output_type -> crdtmesh.v1.RemoveMemberResponse
+	21, // 44: crdtmesh.v1.Cluster.Revoke:output_type -> crdtmesh.v1.RevokeResponse
+	18, // 45: crdtmesh.v1.Cluster.Reclaim:output_type -> crdtmesh.v1.ReclaimResponse
+	25, // 46: crdtmesh.v1.Cluster.Explain:output_type -> crdtmesh.v1.ExplainResponse
+	29, // 47: crdtmesh.v1.Cluster.Changes:output_type -> crdtmesh.v1.ChangesResponse
+	23, // 48: crdtmesh.v1.Cluster.Leave:output_type -> crdtmesh.v1.LeaveResponse
+	41, // [41:49] is the sub-list for method output_type
+	33, // [33:41] is the sub-list for method input_type
+	33, // [33:33] is the sub-list for extension type_name
+	33, // [33:33] is the sub-list for extension extendee
+	0,  // [0:33] is the sub-list for field type_name
 }
 
 func init() { file_crdtmesh_v1_cluster_proto_init() }
@@ -2973,7 +3062,7 @@ func file_crdtmesh_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_crdtmesh_v1_cluster_proto_rawDesc), len(file_crdtmesh_v1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   36,
+			NumMessages:   37,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

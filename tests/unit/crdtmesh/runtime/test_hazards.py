@@ -2,12 +2,13 @@
 
 import pytest
 
+from crdtmesh.common.levels import MAJORITY
 from crdtmesh.runtime.hazards import Hazard, HazardMet
 from crdtmesh.runtime.messages import ONE_WAY_TIMEOUT_MS, TurnEffects
-from crdtmesh.runtime.routing.state_wait import StateWait
+from crdtmesh.runtime.registry.standing.rules import Join
 from crdtmesh.runtime.workflow import Broadcast, Workflow
 from tests.unit.crdtmesh.runtime.durable.test_durable_messages import SHOP, keeping
-from tests.unit.crdtmesh.runtime.mesh import ECHO, STOCK, STOCK_KEY, TYPE_URL, Node, definition, link
+from tests.unit.crdtmesh.runtime.mesh import ECHO, STOCK, STOCK_KEY, TYPE_URL, Node, definition, link_voters
 from tests.unit.crdtmesh.runtime.state.test_linearizable_registers import Seats
 
 
@@ -24,7 +25,7 @@ def request(host, workflow):
 def test_incomplete_node_warns_if_a_held_turn_outlasts_the_default_timeout(timeout_ms, warnings):
     node = keeping()
     node.enlist("b", "c")
-    node.runtime.await_state(StateWait.NONE, "the source is gone")
+    node.runtime.await_state(Join(missing="the source is gone"))
     host = node.connect(*SHOP)
     node.advance(1_000)
     node.call(ECHO, "echo", timeout_ms=timeout_ms)
@@ -57,18 +58,15 @@ def test_node_warns_only_if_a_preempted_update_times_out(writers, timeout_ms, wa
     assert warnings == {hazard for node in mesh.nodes.values() for hazard in hazards(node)}
 
 
-@pytest.mark.parametrize(("has_host", "warnings"), [(False, [Hazard.LEVEL_UNKNOWN]), (True, [])])
-def test_direct_update_warns_if_only_a_peer_knows_the_actors_level(has_host, warnings):
+@pytest.mark.parametrize(("is_linked", "warnings"), [(False, [Hazard.LEVEL_UNKNOWN]), (True, [])])
+def test_direct_update_warns_if_it_cannot_wait_for_the_level_that_a_peer_declares(is_linked, warnings):
     node, peer = Node("a"), Node("b")
-    peer.connect(definition(STOCK, "PNCounter"))
-    if has_host:
-        node.connect(definition(STOCK, "PNCounter"))
-    link(node, peer)
+    peer.connect(definition(STOCK, "PNCounter", write_level=MAJORITY))
+    link_voters(node, peer)
+    if not is_linked:
+        node.runtime.peer_down("b")
 
-    node.runtime.declared_level([(STOCK_KEY._replace(key="plain"), ())])
-    node.advance(1)
-    assert [] == hazards(node)
-
-    node.runtime.declared_level([(STOCK_KEY, ())])
+    assert node.runtime.declared_level([(STOCK_KEY._replace(key="plain"), ())]) is None
+    assert is_linked == (node.runtime.declared_level([(STOCK_KEY, ())]) is not None)
     node.advance(1)
     assert warnings == hazards(node)

@@ -284,6 +284,20 @@ def test_decrement_may_first_wait_for_the_rights_of_a_node_that_has_just_restart
     assert is_flagged(after_s=5, took_s=7)
 
 
+def test_only_a_write_of_an_entry_that_may_look_expired_waits_for_a_read_and_not_for_long() -> None:
+    def is_flagged(*, ttl_ms: int | None, took_s: int) -> bool:
+        first, slow = call(COUNTER, Operation("increment")), call(COUNTER, Operation("increment"))
+        first.ttl_ms = ttl_ms
+        slow.invoked_ns = 4_000_000_000
+        slow.completed_ns = slow.invoked_ns + took_s * 1_000_000_000
+        return bool(checkers.progress(History([first, slow]), []))
+
+    assert not is_flagged(ttl_ms=1_000, took_s=5)
+    assert is_flagged(ttl_ms=1_000, took_s=7)
+    assert is_flagged(ttl_ms=86_400_000, took_s=2)
+    assert is_flagged(ttl_ms=None, took_s=2)
+
+
 def test_queues_are_empty_after_quiet_and_no_identity_is_invented() -> None:
     assert [] == checkers.nothing_queued(History(), [final({})])
     assert checkers.nothing_queued(History(), [FinalState("n1", b"", {}, {}, queued_bytes=1)])

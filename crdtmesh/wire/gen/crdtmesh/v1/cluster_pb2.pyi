@@ -64,7 +64,7 @@ class StatusRequest(_message.Message):
     def __init__(self, digests: _Optional[bool] = ...) -> None: ...
 
 class StatusResponse(_message.Message):
-    __slots__ = ("name", "cluster", "version", "start_id", "uptime_s", "state", "listeners", "peers", "systems", "hosts", "calls", "calls_failed", "warnings", "counters", "security", "lags", "majority", "compiled", "storage", "work", "consumer_lags", "projection_lags", "remotes", "hints", "pauses", "knows_rates", "knows_init_effects", "local_hosts", "awaited_members")
+    __slots__ = ("name", "cluster", "version", "start_id", "uptime_s", "state", "listeners", "peers", "systems", "hosts", "calls", "calls_failed", "warnings", "counters", "security", "lags", "majority", "compiled", "storage", "work", "consumer_lags", "projection_lags", "remotes", "hints", "pauses", "knows_rates", "knows_init_effects", "local_hosts", "awaited_members", "standing")
     class CountersEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -108,6 +108,7 @@ class StatusResponse(_message.Message):
     KNOWS_INIT_EFFECTS_FIELD_NUMBER: _ClassVar[int]
     LOCAL_HOSTS_FIELD_NUMBER: _ClassVar[int]
     AWAITED_MEMBERS_FIELD_NUMBER: _ClassVar[int]
+    STANDING_FIELD_NUMBER: _ClassVar[int]
     name: str
     cluster: str
     version: str
@@ -137,7 +138,20 @@ class StatusResponse(_message.Message):
     knows_init_effects: bool
     local_hosts: int
     awaited_members: _containers.ScalarMap[str, str]
-    def __init__(self, name: _Optional[str] = ..., cluster: _Optional[str] = ..., version: _Optional[str] = ..., start_id: _Optional[str] = ..., uptime_s: _Optional[float] = ..., state: _Optional[str] = ..., listeners: _Optional[_Iterable[str]] = ..., peers: _Optional[_Iterable[_Union[PeerStatus, _Mapping]]] = ..., systems: _Optional[_Iterable[_Union[SystemStatus, _Mapping]]] = ..., hosts: _Optional[int] = ..., calls: _Optional[int] = ..., calls_failed: _Optional[int] = ..., warnings: _Optional[_Iterable[str]] = ..., counters: _Optional[_Mapping[str, int]] = ..., security: _Optional[_Union[SecurityStatus, _Mapping]] = ..., lags: _Optional[_Iterable[_Union[PeerLag, _Mapping]]] = ..., majority: _Optional[_Union[MajorityStatus, _Mapping]] = ..., compiled: _Optional[bool] = ..., storage: _Optional[_Union[StorageStatus, _Mapping]] = ..., work: _Optional[_Iterable[_Union[WorkStatus, _Mapping]]] = ..., consumer_lags: _Optional[_Iterable[_Union[SourceLag, _Mapping]]] = ..., projection_lags: _Optional[_Iterable[_Union[SourceLag, _Mapping]]] = ..., remotes: _Optional[_Iterable[_Union[RemoteStatus, _Mapping]]] = ..., hints: _Optional[_Iterable[str]] = ..., pauses: _Optional[_Iterable[_Union[PauseStatus, _Mapping]]] = ..., knows_rates: _Optional[bool] = ..., knows_init_effects: _Optional[bool] = ..., local_hosts: _Optional[int] = ..., awaited_members: _Optional[_Mapping[str, str]] = ...) -> None: ...
+    standing: StandingStatus
+    def __init__(self, name: _Optional[str] = ..., cluster: _Optional[str] = ..., version: _Optional[str] = ..., start_id: _Optional[str] = ..., uptime_s: _Optional[float] = ..., state: _Optional[str] = ..., listeners: _Optional[_Iterable[str]] = ..., peers: _Optional[_Iterable[_Union[PeerStatus, _Mapping]]] = ..., systems: _Optional[_Iterable[_Union[SystemStatus, _Mapping]]] = ..., hosts: _Optional[int] = ..., calls: _Optional[int] = ..., calls_failed: _Optional[int] = ..., warnings: _Optional[_Iterable[str]] = ..., counters: _Optional[_Mapping[str, int]] = ..., security: _Optional[_Union[SecurityStatus, _Mapping]] = ..., lags: _Optional[_Iterable[_Union[PeerLag, _Mapping]]] = ..., majority: _Optional[_Union[MajorityStatus, _Mapping]] = ..., compiled: _Optional[bool] = ..., storage: _Optional[_Union[StorageStatus, _Mapping]] = ..., work: _Optional[_Iterable[_Union[WorkStatus, _Mapping]]] = ..., consumer_lags: _Optional[_Iterable[_Union[SourceLag, _Mapping]]] = ..., projection_lags: _Optional[_Iterable[_Union[SourceLag, _Mapping]]] = ..., remotes: _Optional[_Iterable[_Union[RemoteStatus, _Mapping]]] = ..., hints: _Optional[_Iterable[str]] = ..., pauses: _Optional[_Iterable[_Union[PauseStatus, _Mapping]]] = ..., knows_rates: _Optional[bool] = ..., knows_init_effects: _Optional[bool] = ..., local_hosts: _Optional[int] = ..., awaited_members: _Optional[_Mapping[str, str]] = ..., standing: _Optional[_Union[StandingStatus, _Mapping]] = ...) -> None: ...
+
+class StandingStatus(_message.Message):
+    __slots__ = ("name", "sources", "missing_events", "lacks_directory")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    SOURCES_FIELD_NUMBER: _ClassVar[int]
+    MISSING_EVENTS_FIELD_NUMBER: _ClassVar[int]
+    LACKS_DIRECTORY_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    sources: _containers.RepeatedScalarFieldContainer[str]
+    missing_events: int
+    lacks_directory: bool
+    def __init__(self, name: _Optional[str] = ..., sources: _Optional[_Iterable[str]] = ..., missing_events: _Optional[int] = ..., lacks_directory: _Optional[bool] = ...) -> None: ...
 
 class PauseStatus(_message.Message):
     __slots__ = ("system", "actor", "action", "since_ms", "parent")

@@ -6,9 +6,10 @@ from typing import Any
 
 import pytest
 
+from crdtmesh.common.register_format import VERSION_BYTES
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.agreement.ballots import Ballot
-from crdtmesh.replication.agreement.registers import STAMP_BYTES, VERSION_BYTES, plain
+from crdtmesh.replication.agreement.registers import STAMP_BYTES, plain
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.update import Update
 from crdtmesh.replication.watch.subscription import Selection

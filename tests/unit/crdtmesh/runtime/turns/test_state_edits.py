@@ -69,19 +69,17 @@ def stored_json(value):
     return to_plain(OpaqueState(URL, payloads.encode(value)[1]))
 
 
-@pytest.mark.parametrize(("expected", "warnings", "result"), [(2, [Hazard.FALSE_MISMATCH], 3), (1, [], 2), (7, [], 2)])
-def test_lagging_node_warns_of_a_false_mismatch_and_a_repeat_succeeds(expected, warnings, result):
+@pytest.mark.parametrize(("expected", "result"), [(2, 3), (1, 2), (7, 2)])
+def test_lagging_node_compares_with_the_current_state(expected, result):
     mesh = Cluster()
     mesh.add("a", "1")
     writer, lagging = mesh.nodes["a"], mesh.nodes["b"]
     writer.update(TILL_KEY, "set", stored_json({"count": 1}))
     mesh.deliver()
     writer.update(TILL_KEY, "set", stored_json({"count": 2}))  # not delivered yet
-    for _ in range(2):
-        lagging.update(TILL_KEY, "compare_and_set", {"count": expected}, {"count": 3})
-        mesh.deliver()
-        mesh.advance(200)
-    assert warnings == hazards(lagging)
+    lagging.update(TILL_KEY, "compare_and_set", {"count": expected}, {"count": 3})
+    mesh.deliver()
+    mesh.advance(200)
     assert {"count": result} == plain_json(current(lagging.replica.read(TILL_KEY))[0])["value"]
 
 

@@ -16,7 +16,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file crdtmesh/v1/cluster.proto.
  */
 export const file_crdtmesh_v1_cluster: GenFile = /*@__PURE__*/
-  fileDesc("ChljcmR0bWVzaC92MS9jbHVzdGVyLnByb3RvEgtjcmR0bWVzaC52MSIQCg5NZW1iZXJzUmVxdWVzdCI3Cg9NZW1iZXJzUmVzcG9uc2USJAoHbWVtYmVycxgBIAMoCzITLmNyZHRtZXNoLnYxLk1lbWJlciLVAgoGTWVtYmVyEgwKBG5hbWUYASABKAkSDQoFc3RhdGUYAiABKAkSDwoHYWRkcmVzcxgDIAEoCRITCgtpbmNhcm5hdGlvbhgEIAEoBBIrCgR0YWdzGAUgAygLMh0uY3JkdG1lc2gudjEuTWVtYmVyLlRhZ3NFbnRyeRIOCgZsaW5rZWQYBiABKAgSEAoIc3RhcnRfaWQYByABKAkSEAoIc3RhdGVfbXMYCCABKAQSEwoLaGVhcmRfYXRfbXMYCSABKAQSDwoHdmVyc2lvbhgKIAEoCRIaChJjZXJ0aWZpY2F0ZV9lbmRzX3MYCyABKAQSEAoIdW5saW5rZWQYDCADKAkSEQoJcmVhZF9vbmx5GA0gASgIEhMKC2NhdGNoaW5nX3VwGA4gASgIGisKCVRhZ3NFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIiAKDVN0YXR1c1JlcXVlc3QSDwoHZGlnZXN0cxgBIAEoCCKXCAoOU3RhdHVzUmVzcG9uc2USDAoEbmFtZRgBIAEoCRIPCgdjbHVzdGVyGAIgASgJEg8KB3ZlcnNpb24YAyABKAkSEAoIc3RhcnRfaWQYBCABKAkSEAoIdXB0aW1lX3MYBSABKAESDQoFc3RhdGUYBiABKAkSEQoJbGlzdGVuZXJzGAcgAygJEiYKBXBlZXJzGAggAygLMhcuY3JkdG1lc2gudjEuUGVlclN0YXR1cxIqCgdzeXN0ZW1zGAkgAygLMhkuY3JkdG1lc2gudjEuU3lzdGVtU3RhdHVzEg0KBWhvc3RzGAogASgNEg0KBWNhbGxzGAsgASgEEhQKDGNhbGxzX2ZhaWxlZBgMIAEoBBIQCgh3YXJuaW5ncxgNIAMoCRI7Cghjb3VudGVycxgOIAMoCzIpLmNyZHRtZXNoLnYxLlN0YXR1c1Jlc3BvbnNlLkNvdW50ZXJzRW50cnkSLQoIc2VjdXJpdHkYDyABKAsyGy5jcmR0bWVzaC52MS5TZWN1cml0eVN0YXR1cxIiCgRsYWdzGBAgAygLMhQuY3JkdG1lc2gudjEuUGVlckxhZxItCghtYWpvcml0eRgRIAEoCzIbLmNyZHRtZXNoLnYxLk1ham9yaXR5U3RhdHVzEhAKCGNvbXBpbGVkGBIgASgIEisKB3N0b3JhZ2UYGCABKAsyGi5jcmR0bWVzaC52MS5TdG9yYWdlU3RhdHVzEiUKBHdvcmsYHiADKAsyFy5jcmR0bWVzaC52MS5Xb3JrU3RhdHVzEi0KDWNvbnN1bWVyX2xhZ3MYHyADKAsyFi5jcmR0bWVzaC52MS5Tb3VyY2VMYWcSLwoPcHJvamVjdGlvbl9sYWdzGCAgAygLMhYuY3JkdG1lc2gudjEuU291cmNlTGFnEioKB3JlbW90ZXMYKCADKAsyGS5jcmR0bWVzaC52MS5SZW1vdGVTdGF0dXMSDQoFaGludHMYKSADKAkSKAoGcGF1c2VzGDIgAygLMhguY3JkdG1lc2gudjEuUGF1c2VTdGF0dXMSEwoLa25vd3NfcmF0ZXMYMyABKAgSGgoSa25vd3NfaW5pdF9lZmZlY3RzGDkgASgIEhgKC2xvY2FsX2hvc3RzGEYgASgNSACIAQESSAoPYXdhaXRlZF9tZW1iZXJzGEcgAygLMi8uY3JkdG1lc2gudjEuU3RhdHVzUmVzcG9uc2UuQXdhaXRlZE1lbWJlcnNFbnRyeRovCg1Db3VudGVyc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoBDoCOAEaNQoTQXdhaXRlZE1lbWJlcnNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBQg4KDF9sb2NhbF9ob3N0cyJeCgtQYXVzZVN0YXR1cxIOCgZzeXN0ZW0YASABKAkSDQoFYWN0b3IYAiABKAkSDgoGYWN0aW9uGAMgASgJEhAKCHNpbmNlX21zGAQgASgDEg4KBnBhcmVudBgFIAEoCSJ0CgxSZW1vdGVTdGF0dXMSDgoGc3lzdGVtGAEgASgJEhEKCWNvbm5lY3RlZBgCIAEoCBINCgVyb3V0ZRgDIAEoCRIPCgdwcm9ibGVtGAQgASgJEg8KB2JhY2tsb2cYBSABKAQSEAoIb2xkZXN0X3MYBiABKAEihwEKDVN0b3JhZ2VTdGF0dXMSDQoFc3RvcmUYASABKAkSDAoEa2V5cxgCIAMoCRIXCg9yb3dzX3RvX2VuY3J5cHQYAyABKAQSFgoOcm93c19lbmNyeXB0ZWQYBCABKAQSKAoGdW5oZWxkGAUgAygLMhguY3JkdG1lc2gudjEuVW5oZWxkU3RvcmUiRgoLVW5oZWxkU3RvcmUSDAoEbm9kZRgBIAEoCRIMCgRwb29sGAIgASgJEgwKBGtleXMYAyADKAkSDQoFdm90ZXIYBCABKAgiMwoHUGVlckxhZxIMCgRuYW1lGAEgASgJEg4KBmV2ZW50cxgCIAEoBBIKCgJtcxgDIAEoBCKgAQoOTWFqb3JpdHlTdGF0dXMSDAoEbGlzdBgBIAEoCRIOCgZ2b3RlcnMYAiADKAkSDwoHbWlzc2luZxgDIAMoCRITCgttYXlfYmVfYXdheRgEIAEoDRINCgV2b3RlcxgFIAEoCBIWCg5leHBlY3RlZF9ub2RlcxgGIAEoDRIPCgdpc19sb3N0GAcgASgIEhIKCnZvdGVyc19tYXgYCCABKA0idAoOU2VjdXJpdHlTdGF0dXMSFwoPbGlua3NfZW5jcnlwdGVkGAEgASgIEhgKEGdvc3NpcF9lbmNyeXB0ZWQYAiABKAgSEwoLY2VydGlmaWNhdGUYAyABKAkSGgoSY2VydGlmaWNhdGVfZW5kc19zGAQgASgDIlcKClBlZXJTdGF0dXMSDAoEbmFtZRgBIAEoCRIOCgZsaW5rZWQYAiABKAgSFQoNYXdhaXRzX3JlcGFpchgDIAEoCBIUCgxxdWV1ZWRfYnl0ZXMYBCABKAQiXwoMU3lzdGVtU3RhdHVzEg4KBnN5c3RlbRgBIAEoCRIPCgdlbnRyaWVzGAIgASgEEg4KBmV2ZW50cxgDIAEoBBIOCgZkaWdlc3QYBCABKAkSDgoGdm90ZXJzGAUgAygJIjIKE1JlbW92ZU1lbWJlclJlcXVlc3QSDAoEbmFtZRgBIAEoCRINCgVmb3JjZRgCIAEoCCInChRSZW1vdmVNZW1iZXJSZXNwb25zZRIPCgdzeXN0ZW1zGAEgAygJIi8KDlJlY2xhaW1SZXF1ZXN0Eg8KB2RyeV9ydW4YASABKAgSDAoEc2tpcBgCIAEoDSJ4Cg9SZWNsYWltUmVzcG9uc2USLgoIY291bnRlcnMYASADKAsyHC5jcmR0bWVzaC52MS5TdHJhbmRlZENvdW50ZXISEQoJcmVtYWluaW5nGAIgASgNEhEKCXVuZGVjaWRlZBgDIAEoBBIPCgdhd2FpdGVkGAQgAygJIk0KD1N0cmFuZGVkQ291bnRlchIOCgZzeXN0ZW0YASABKAkSCwoDa2V5GAIgASgJEg4KBmFtb3VudBgDIAEoBBINCgVub2RlcxgEIAMoCSI0Cg1SZXZva2VSZXF1ZXN0Eg8KB3JlY29yZHMYASABKAkSEgoKZ29zc2lwX2tleRgCIAEoDCJoCg5SZXZva2VSZXNwb25zZRIPCgdyZWNvcmRzGAEgASgJEhEKCWxhY2tzX2tleRgCIAEoCBITCgt1bmNvbmZpcm1lZBgDIAMoCRIOCgZ1bmFibGUYBCADKAkSDQoFb2xkZXIYBSADKAkiDgoMTGVhdmVSZXF1ZXN0Ig8KDUxlYXZlUmVzcG9uc2UiQgoORXhwbGFpblJlcXVlc3QSIgoDa2V5GAEgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSDAoEcGVlchgCIAEoCSKVAgoPRXhwbGFpblJlc3BvbnNlEiIKA2tleRgBIAEoCzIVLmNyZHRtZXNoLnYxLlN0YXRlS2V5Eg0KBXNoYXJkGAIgASgNEg0KBWZvdW5kGAMgASgIEg8KB3ZlcnNpb24YBCABKAQSIQoFdmFsdWUYBSABKAsyEi5jcmR0bWVzaC52MS5WYWx1ZRISCgpzaXplX2J5dGVzGAYgASgEEhMKC2ZpbmdlcnByaW50GAcgASgJEikKB3dyaXRlcnMYCCADKAsyGC5jcmR0bWVzaC52MS5FbnRyeVdyaXRlchIMCgRub2RlGAkgASgJEioKBHBlZXIYCiABKAsyHC5jcmR0bWVzaC52MS5FeHBsYWluUmVzcG9uc2Ui2gEKC0VudHJ5V3JpdGVyEhIKCnJlcGxpY2FfaWQYASABKAkSDAoEbm9kZRgCIAEoCRImCgRsaXZlGAMgAygLMhguY3JkdG1lc2gudjEuRG90SW50ZXJ2YWwSEgoKbGl2ZV9jb3VudBgEIAEoBBIMCgRsYXN0GAUgASgEEikKB2FwcGxpZWQYBiADKAsyGC5jcmR0bWVzaC52MS5Eb3RJbnRlcnZhbBInCgVrbm93bhgHIAMoCzIYLmNyZHRtZXNoLnYxLkRvdEludGVydmFsEgsKA2xvdxgIIAEoBCIqCgtEb3RJbnRlcnZhbBINCgVmaXJzdBgBIAEoBBIMCgRsYXN0GAIgASgEIkMKDkNoYW5nZXNSZXF1ZXN0EiIKA2tleRgBIAEoCzIVLmNyZHRtZXNoLnYxLlN0YXRlS2V5Eg0KBWxpbWl0GAIgASgNIooBCg9DaGFuZ2VzUmVzcG9uc2USIgoDa2V5GAEgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSKQoHY2hhbmdlcxgCIAMoCzIYLmNyZHRtZXNoLnYxLkVudHJ5Q2hhbmdlEigKCXJldmlzaW9ucxgDIAMoCzIVLmNyZHRtZXNoLnYxLlJldmlzaW9uIqYBCgtFbnRyeUNoYW5nZRINCgVhdF9tcxgBIAEoAxINCgVub2RlcxgCIAMoCRIiCgZiZWZvcmUYAyABKAsyEi5jcmR0bWVzaC52MS5WYWx1ZRIhCgVhZnRlchgEIAEoCzISLmNyZHRtZXNoLnYxLlZhbHVlEhIKCmlzX3Vua25vd24YBSABKAgSDgoGYWN0aW9uGAYgASgJEg4KBmNhbGxlchgHIAEoCSI9CghSZXZpc2lvbhIOCgZudW1iZXIYASABKAQSIQoFdmFsdWUYAiABKAsyEi5jcmR0bWVzaC52MS5WYWx1ZSKcAQoKV29ya1N0YXR1cxIMCgRraW5kGAEgASgJEg4KBnN5c3RlbRgCIAEoCRINCgVhY3RvchgDIAEoCRIOCgZhY3Rpb24YBCABKAkSDwoHd2FpdGluZxgFIAEoBBIPCgdkZWxheWVkGAYgASgEEg8KB3J1bm5pbmcYByABKAQSDAoEZGVhZBgIIAEoBBIQCghvbGRlc3RfcxgJIAEoASKDAQoJU291cmNlTGFnEg4KBnN5c3RlbRgBIAEoCRINCgVhY3RvchgCIAEoCRIOCgZzb3VyY2UYAyABKAkSDwoHcGVuZGluZxgEIAEoBBIQCghvbGRlc3RfcxgFIAEoARIPCgdwcm9ibGVtGAYgASgJEhMKC2xvd2VyX2JvdW5kGAcgASgIMrwECgdDbHVzdGVyEkQKB01lbWJlcnMSGy5jcmR0bWVzaC52MS5NZW1iZXJzUmVxdWVzdBocLmNyZHRtZXNoLnYxLk1lbWJlcnNSZXNwb25zZRJBCgZTdGF0dXMSGi5jcmR0bWVzaC52MS5TdGF0dXNSZXF1ZXN0GhsuY3JkdG1lc2gudjEuU3RhdHVzUmVzcG9uc2USUwoMUmVtb3ZlTWVtYmVyEiAuY3JkdG1lc2gudjEuUmVtb3ZlTWVtYmVyUmVxdWVzdBohLmNyZHRtZXNoLnYxLlJlbW92ZU1lbWJlclJlc3BvbnNlEkEKBlJldm9rZRIaLmNyZHRtZXNoLnYxLlJldm9rZVJlcXVlc3QaGy5jcmR0bWVzaC52MS5SZXZva2VSZXNwb25zZRJECgdSZWNsYWltEhsuY3JkdG1lc2gudjEuUmVjbGFpbVJlcXVlc3QaHC5jcmR0bWVzaC52MS5SZWNsYWltUmVzcG9uc2USRAoHRXhwbGFpbhIbLmNyZHRtZXNoLnYxLkV4cGxhaW5SZXF1ZXN0GhwuY3JkdG1lc2gudjEuRXhwbGFpblJlc3BvbnNlEkQKB0NoYW5nZXMSGy5jcmR0bWVzaC52MS5DaGFuZ2VzUmVxdWVzdBocLmNyZHRtZXNoLnYxLkNoYW5nZXNSZXNwb25zZRI+CgVMZWF2ZRIZLmNyZHRtZXNoLnYxLkxlYXZlUmVxdWVzdBoaLmNyZHRtZXNoLnYxLkxlYXZlUmVzcG9uc2ViBnByb3RvMw", [file_crdtmesh_v1_state, file_crdtmesh_v1_values]);
+  fileDesc("ChljcmR0bWVzaC92MS9jbHVzdGVyLnByb3RvEgtjcmR0bWVzaC52MSIQCg5NZW1iZXJzUmVxdWVzdCI3Cg9NZW1iZXJzUmVzcG9uc2USJAoHbWVtYmVycxgBIAMoCzITLmNyZHRtZXNoLnYxLk1lbWJlciLVAgoGTWVtYmVyEgwKBG5hbWUYASABKAkSDQoFc3RhdGUYAiABKAkSDwoHYWRkcmVzcxgDIAEoCRITCgtpbmNhcm5hdGlvbhgEIAEoBBIrCgR0YWdzGAUgAygLMh0uY3JkdG1lc2gudjEuTWVtYmVyLlRhZ3NFbnRyeRIOCgZsaW5rZWQYBiABKAgSEAoIc3RhcnRfaWQYByABKAkSEAoIc3RhdGVfbXMYCCABKAQSEwoLaGVhcmRfYXRfbXMYCSABKAQSDwoHdmVyc2lvbhgKIAEoCRIaChJjZXJ0aWZpY2F0ZV9lbmRzX3MYCyABKAQSEAoIdW5saW5rZWQYDCADKAkSEQoJcmVhZF9vbmx5GA0gASgIEhMKC2NhdGNoaW5nX3VwGA4gASgIGisKCVRhZ3NFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIiAKDVN0YXR1c1JlcXVlc3QSDwoHZGlnZXN0cxgBIAEoCCLGCAoOU3RhdHVzUmVzcG9uc2USDAoEbmFtZRgBIAEoCRIPCgdjbHVzdGVyGAIgASgJEg8KB3ZlcnNpb24YAyABKAkSEAoIc3RhcnRfaWQYBCABKAkSEAoIdXB0aW1lX3MYBSABKAESDQoFc3RhdGUYBiABKAkSEQoJbGlzdGVuZXJzGAcgAygJEiYKBXBlZXJzGAggAygLMhcuY3JkdG1lc2gudjEuUGVlclN0YXR1cxIqCgdzeXN0ZW1zGAkgAygLMhkuY3JkdG1lc2gudjEuU3lzdGVtU3RhdHVzEg0KBWhvc3RzGAogASgNEg0KBWNhbGxzGAsgASgEEhQKDGNhbGxzX2ZhaWxlZBgMIAEoBBIQCgh3YXJuaW5ncxgNIAMoCRI7Cghjb3VudGVycxgOIAMoCzIpLmNyZHRtZXNoLnYxLlN0YXR1c1Jlc3BvbnNlLkNvdW50ZXJzRW50cnkSLQoIc2VjdXJpdHkYDyABKAsyGy5jcmR0bWVzaC52MS5TZWN1cml0eVN0YXR1cxIiCgRsYWdzGBAgAygLMhQuY3JkdG1lc2gudjEuUGVlckxhZxItCghtYWpvcml0eRgRIAEoCzIbLmNyZHRtZXNoLnYxLk1ham9yaXR5U3RhdHVzEhAKCGNvbXBpbGVkGBIgASgIEisKB3N0b3JhZ2UYGCABKAsyGi5jcmR0bWVzaC52MS5TdG9yYWdlU3RhdHVzEiUKBHdvcmsYHiADKAsyFy5jcmR0bWVzaC52MS5Xb3JrU3RhdHVzEi0KDWNvbnN1bWVyX2xhZ3MYHyADKAsyFi5jcmR0bWVzaC52MS5Tb3VyY2VMYWcSLwoPcHJvamVjdGlvbl9sYWdzGCAgAygLMhYuY3JkdG1lc2gudjEuU291cmNlTGFnEioKB3JlbW90ZXMYKCADKAsyGS5jcmR0bWVzaC52MS5SZW1vdGVTdGF0dXMSDQoFaGludHMYKSADKAkSKAoGcGF1c2VzGDIgAygLMhguY3JkdG1lc2gudjEuUGF1c2VTdGF0dXMSEwoLa25vd3NfcmF0ZXMYMyABKAgSGgoSa25vd3NfaW5pdF9lZmZlY3RzGDkgASgIEhgKC2xvY2FsX2hvc3RzGEYgASgNSACIAQESSAoPYXdhaXRlZF9tZW1iZXJzGEcgAygLMi8uY3JkdG1lc2gudjEuU3RhdHVzUmVzcG9uc2UuQXdhaXRlZE1lbWJlcnNFbnRyeRItCghzdGFuZGluZxhQIAEoCzIbLmNyZHRtZXNoLnYxLlN0YW5kaW5nU3RhdHVzGi8KDUNvdW50ZXJzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgEOgI4ARo1ChNBd2FpdGVkTWVtYmVyc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAFCDgoMX2xvY2FsX2hvc3RzImAKDlN0YW5kaW5nU3RhdHVzEgwKBG5hbWUYASABKAkSDwoHc291cmNlcxgCIAMoCRIWCg5taXNzaW5nX2V2ZW50cxgDIAEoBBIXCg9sYWNrc19kaXJlY3RvcnkYBCABKAgiXgoLUGF1c2VTdGF0dXMSDgoGc3lzdGVtGAEgASgJEg0KBWFjdG9yGAIgASgJEg4KBmFjdGlvbhgDIAEoCRIQCghzaW5jZV9tcxgEIAEoAxIOCgZwYXJlbnQYBSABKAkidAoMUmVtb3RlU3RhdHVzEg4KBnN5c3RlbRgBIAEoCRIRCgljb25uZWN0ZWQYAiABKAgSDQoFcm91dGUYAyABKAkSDwoHcHJvYmxlbRgEIAEoCRIPCgdiYWNrbG9nGAUgASgEEhAKCG9sZGVzdF9zGAYgASgBIocBCg1TdG9yYWdlU3RhdHVzEg0KBXN0b3JlGAEgASgJEgwKBGtleXMYAiADKAkSFwoPcm93c190b19lbmNyeXB0GAMgASgEEhYKDnJvd3NfZW5jcnlwdGVkGAQgASgEEigKBnVuaGVsZBgFIAMoCzIYLmNyZHRtZXNoLnYxLlVuaGVsZFN0b3JlIkYKC1VuaGVsZFN0b3JlEgwKBG5vZGUYASABKAkSDAoEcG9vbBgCIAEoCRIMCgRrZXlzGAMgAygJEg0KBXZvdGVyGAQgASgIIjMKB1BlZXJMYWcSDAoEbmFtZRgBIAEoCRIOCgZldmVudHMYAiABKAQSCgoCbXMYAyABKAQioAEKDk1ham9yaXR5U3RhdHVzEgwKBGxpc3QYASABKAkSDgoGdm90ZXJzGAIgAygJEg8KB21pc3NpbmcYAyADKAkSEwoLbWF5X2JlX2F3YXkYBCABKA0SDQoFdm90ZXMYBSABKAgSFgoOZXhwZWN0ZWRfbm9kZXMYBiABKA0SDwoHaXNfbG9zdBgHIAEoCBISCgp2b3RlcnNfbWF4GAggASgNInQKDlNlY3VyaXR5U3RhdHVzEhcKD2xpbmtzX2VuY3J5cHRlZBgBIAEoCBIYChBnb3NzaXBfZW5jcnlwdGVkGAIgASgIEhMKC2NlcnRpZmljYXRlGAMgASgJEhoKEmNlcnRpZmljYXRlX2VuZHNfcxgEIAEoAyJXCgpQZWVyU3RhdHVzEgwKBG5hbWUYASABKAkSDgoGbGlua2VkGAIgASgIEhUKDWF3YWl0c19yZXBhaXIYAyABKAgSFAoMcXVldWVkX2J5dGVzGAQgASgEIl8KDFN5c3RlbVN0YXR1cxIOCgZzeXN0ZW0YASABKAkSDwoHZW50cmllcxgCIAEoBBIOCgZldmVudHMYAyABKAQSDgoGZGlnZXN0GAQgASgJEg4KBnZvdGVycxgFIAMoCSIyChNSZW1vdmVNZW1iZXJSZXF1ZXN0EgwKBG5hbWUYASABKAkSDQoFZm9yY2UYAiABKAgiJwoUUmVtb3ZlTWVtYmVyUmVzcG9uc2USDwoHc3lzdGVtcxgBIAMoCSIvCg5SZWNsYWltUmVxdWVzdBIPCgdkcnlfcnVuGAEgASgIEgwKBHNraXAYAiABKA0ieAoPUmVjbGFpbVJlc3BvbnNlEi4KCGNvdW50ZXJzGAEgAygLMhwuY3JkdG1lc2gudjEuU3RyYW5kZWRDb3VudGVyEhEKCXJlbWFpbmluZxgCIAEoDRIRCgl1bmRlY2lkZWQYAyABKAQSDwoHYXdhaXRlZBgEIAMoCSJNCg9TdHJhbmRlZENvdW50ZXISDgoGc3lzdGVtGAEgASgJEgsKA2tleRgCIAEoCRIOCgZhbW91bnQYAyABKAQSDQoFbm9kZXMYBCADKAkiNAoNUmV2b2tlUmVxdWVzdBIPCgdyZWNvcmRzGAEgASgJEhIKCmdvc3NpcF9rZXkYAiABKAwiaAoOUmV2b2tlUmVzcG9uc2USDwoHcmVjb3JkcxgBIAEoCRIRCglsYWNrc19rZXkYAiABKAgSEwoLdW5jb25maXJtZWQYAyADKAkSDgoGdW5hYmxlGAQgAygJEg0KBW9sZGVyGAUgAygJIg4KDExlYXZlUmVxdWVzdCIPCg1MZWF2ZVJlc3BvbnNlIkIKDkV4cGxhaW5SZXF1ZXN0EiIKA2tleRgBIAEoCzIVLmNyZHRtZXNoLnYxLlN0YXRlS2V5EgwKBHBlZXIYAiABKAkilQIKD0V4cGxhaW5SZXNwb25zZRIiCgNrZXkYASABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRINCgVzaGFyZBgCIAEoDRINCgVmb3VuZBgDIAEoCBIPCgd2ZXJzaW9uGAQgASgEEiEKBXZhbHVlGAUgASgLMhIuY3JkdG1lc2gudjEuVmFsdWUSEgoKc2l6ZV9ieXRlcxgGIAEoBBITCgtmaW5nZXJwcmludBgHIAEoCRIpCgd3cml0ZXJzGAggAygLMhguY3JkdG1lc2gudjEuRW50cnlXcml0ZXISDAoEbm9kZRgJIAEoCRIqCgRwZWVyGAogASgLMhwuY3JkdG1lc2gudjEuRXhwbGFpblJlc3BvbnNlItoBCgtFbnRyeVdyaXRlchISCgpyZXBsaWNhX2lkGAEgASgJEgwKBG5vZGUYAiABKAkSJgoEbGl2ZRgDIAMoCzIYLmNyZHRtZXNoLnYxLkRvdEludGVydmFsEhIKCmxpdmVfY291bnQYBCABKAQSDAoEbGFzdBgFIAEoBBIpCgdhcHBsaWVkGAYgAygLMhguY3JkdG1lc2gudjEuRG90SW50ZXJ2YWwSJwoFa25vd24YByADKAsyGC5jcmR0bWVzaC52MS5Eb3RJbnRlcnZhbBILCgNsb3cYCCABKAQiKgoLRG90SW50ZXJ2YWwSDQoFZmlyc3QYASABKAQSDAoEbGFzdBgCIAEoBCJDCg5DaGFuZ2VzUmVxdWVzdBIiCgNrZXkYASABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRINCgVsaW1pdBgCIAEoDSKKAQoPQ2hhbmdlc1Jlc3BvbnNlEiIKA2tleRgBIAEoCzIVLmNyZHRtZXNoLnYxLlN0YXRlS2V5EikKB2NoYW5nZXMYAiADKAsyGC5jcmR0bWVzaC52MS5FbnRyeUNoYW5nZRIoCglyZXZpc2lvbnMYAyADKAsyFS5jcmR0bWVzaC52MS5SZXZpc2lvbiKmAQoLRW50cnlDaGFuZ2USDQoFYXRfbXMYASABKAMSDQoFbm9kZXMYAiADKAkSIgoGYmVmb3JlGAMgASgLMhIuY3JkdG1lc2gudjEuVmFsdWUSIQoFYWZ0ZXIYBCABKAsyEi5jcmR0bWVzaC52MS5WYWx1ZRISCgppc191bmtub3duGAUgASgIEg4KBmFjdGlvbhgGIAEoCRIOCgZjYWxsZXIYByABKAkiPQoIUmV2aXNpb24SDgoGbnVtYmVyGAEgASgEEiEKBXZhbHVlGAIgASgLMhIuY3JkdG1lc2gudjEuVmFsdWUinAEKCldvcmtTdGF0dXMSDAoEa2luZBgBIAEoCRIOCgZzeXN0ZW0YAiABKAkSDQoFYWN0b3IYAyABKAkSDgoGYWN0aW9uGAQgASgJEg8KB3dhaXRpbmcYBSABKAQSDwoHZGVsYXllZBgGIAEoBBIPCgdydW5uaW5nGAcgASgEEgwKBGRlYWQYCCABKAQSEAoIb2xkZXN0X3MYCSABKAEigwEKCVNvdXJjZUxhZxIOCgZzeXN0ZW0YASABKAkSDQoFYWN0b3IYAiABKAkSDgoGc291cmNlGAMgASgJEg8KB3BlbmRpbmcYBCABKAQSEAoIb2xkZXN0X3MYBSABKAESDwoHcHJvYmxlbRgGIAEoCRITCgtsb3dlcl9ib3VuZBgHIAEoCDK8BAoHQ2x1c3RlchJECgdNZW1iZXJzEhsuY3JkdG1lc2gudjEuTWVtYmVyc1JlcXVlc3QaHC5jcmR0bWVzaC52MS5NZW1iZXJzUmVzcG9uc2USQQoGU3RhdHVzEhouY3JkdG1lc2gudjEuU3RhdHVzUmVxdWVzdBobLmNyZHRtZXNoLnYxLlN0YXR1c1Jlc3BvbnNlElMKDFJlbW92ZU1lbWJlchIgLmNyZHRtZXNoLnYxLlJlbW92ZU1lbWJlclJlcXVlc3QaIS5jcmR0bWVzaC52MS5SZW1vdmVNZW1iZXJSZXNwb25zZRJBCgZSZXZva2USGi5jcmR0bWVzaC52MS5SZXZva2VSZXF1ZXN0GhsuY3JkdG1lc2gudjEuUmV2b2tlUmVzcG9uc2USRAoHUmVjbGFpbRIbLmNyZHRtZXNoLnYxLlJlY2xhaW1SZXF1ZXN0GhwuY3JkdG1lc2gudjEuUmVjbGFpbVJlc3BvbnNlEkQKB0V4cGxhaW4SGy5jcmR0bWVzaC52MS5FeHBsYWluUmVxdWVzdBocLmNyZHRtZXNoLnYxLkV4cGxhaW5SZXNwb25zZRJECgdDaGFuZ2VzEhsuY3JkdG1lc2gudjEuQ2hhbmdlc1JlcXVlc3QaHC5jcmR0bWVzaC52MS5DaGFuZ2VzUmVzcG9uc2USPgoFTGVhdmUSGS5jcmR0bWVzaC52MS5MZWF2ZVJlcXVlc3QaGi5jcmR0bWVzaC52MS5MZWF2ZVJlc3BvbnNlYgZwcm90bzM", [file_crdtmesh_v1_state, file_crdtmesh_v1_values]);
 
 /**
  * @generated from message crdtmesh.v1.MembersRequest
@@ -340,6 +340,13 @@ export type StatusResponse = Message<"crdtmesh.v1.StatusResponse"> & {
    * @generated from field: map<string, string> awaited_members = 71;
    */
   awaitedMembers: { [key: string]: string };
+
+  /**
+   * Nodes up to 0.9.0 do not set it.
+   *
+   * @generated from field: crdtmesh.v1.StandingStatus standing = 80;
+   */
+  standing?: StandingStatus | undefined;
 };
 
 /**
@@ -348,6 +355,48 @@ export type StatusResponse = Message<"crdtmesh.v1.StatusResponse"> & {
  */
 export const StatusResponseSchema: GenMessage<StatusResponse> = /*@__PURE__*/
   messageDesc(file_crdtmesh_v1_cluster, 4);
+
+/**
+ * How good a node's copy of the data is, and what the node still lacks.
+ *
+ * @generated from message crdtmesh.v1.StandingStatus
+ */
+export type StandingStatus = Message<"crdtmesh.v1.StandingStatus"> & {
+  /**
+   * "current", "expecting", "behind", "lagging", "offline", "empty" or "incomplete".
+   *
+   * @generated from field: string name = 1;
+   */
+  name: string;
+
+  /**
+   * The peers that have yet to list or to send what the node has missed.
+   *
+   * @generated from field: repeated string sources = 2;
+   */
+  sources: string[];
+
+  /**
+   * The most replication events that it lacks of one source.
+   *
+   * @generated from field: uint64 missing_events = 3;
+   */
+  missingEvents: bigint;
+
+  /**
+   * Whether they may concern instances, subscriptions, timers, pauses or jobs.
+   *
+   * @generated from field: bool lacks_directory = 4;
+   */
+  lacksDirectory: boolean;
+};
+
+/**
+ * Describes the message crdtmesh.v1.StandingStatus.
+ * Use `create(StandingStatusSchema)` to create a new message.
+ */
+export const StandingStatusSchema: GenMessage<StandingStatus> = /*@__PURE__*/
+  messageDesc(file_crdtmesh_v1_cluster, 5);
 
 /**
  * Queued work that an operator has paused.
@@ -392,7 +441,7 @@ export type PauseStatus = Message<"crdtmesh.v1.PauseStatus"> & {
  * Use `create(PauseStatusSchema)` to create a new message.
  */
 export const PauseStatusSchema: GenMessage<PauseStatus> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 5);
+  messageDesc(file_crdtmesh_v1_cluster, 6);
 
 /**
  * An actor system in another mesh, which the setting `remote` of this node or of a peer names.
@@ -446,7 +495,7 @@ export type RemoteStatus = Message<"crdtmesh.v1.RemoteStatus"> & {
  * Use `create(RemoteStatusSchema)` to create a new message.
  */
 export const RemoteStatusSchema: GenMessage<RemoteStatus> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 6);
+  messageDesc(file_crdtmesh_v1_cluster, 7);
 
 /**
  * Where a node stores its state, and the status of its encryption.
@@ -494,7 +543,7 @@ export type StorageStatus = Message<"crdtmesh.v1.StorageStatus"> & {
  * Use `create(StorageStatusSchema)` to create a new message.
  */
 export const StorageStatusSchema: GenMessage<StorageStatus> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 7);
+  messageDesc(file_crdtmesh_v1_cluster, 8);
 
 /**
  * A store in a database whose node is not running. Nobody updates or re-encrypts it.
@@ -532,7 +581,7 @@ export type UnheldStore = Message<"crdtmesh.v1.UnheldStore"> & {
  * Use `create(UnheldStoreSchema)` to create a new message.
  */
 export const UnheldStoreSchema: GenMessage<UnheldStore> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 8);
+  messageDesc(file_crdtmesh_v1_cluster, 9);
 
 /**
  * The replication events that this node has applied and a peer lacks. For an unreachable peer, these are lower bounds.
@@ -563,7 +612,7 @@ export type PeerLag = Message<"crdtmesh.v1.PeerLag"> & {
  * Use `create(PeerLagSchema)` to create a new message.
  */
 export const PeerLagSchema: GenMessage<PeerLag> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 9);
+  messageDesc(file_crdtmesh_v1_cluster, 10);
 
 /**
  * The nodes that count in majorities.
@@ -629,7 +678,7 @@ export type MajorityStatus = Message<"crdtmesh.v1.MajorityStatus"> & {
  * Use `create(MajorityStatusSchema)` to create a new message.
  */
 export const MajorityStatusSchema: GenMessage<MajorityStatus> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 10);
+  messageDesc(file_crdtmesh_v1_cluster, 11);
 
 /**
  * @generated from message crdtmesh.v1.SecurityStatus
@@ -667,7 +716,7 @@ export type SecurityStatus = Message<"crdtmesh.v1.SecurityStatus"> & {
  * Use `create(SecurityStatusSchema)` to create a new message.
  */
 export const SecurityStatusSchema: GenMessage<SecurityStatus> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 11);
+  messageDesc(file_crdtmesh_v1_cluster, 12);
 
 /**
  * @generated from message crdtmesh.v1.PeerStatus
@@ -701,7 +750,7 @@ export type PeerStatus = Message<"crdtmesh.v1.PeerStatus"> & {
  * Use `create(PeerStatusSchema)` to create a new message.
  */
 export const PeerStatusSchema: GenMessage<PeerStatus> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 12);
+  messageDesc(file_crdtmesh_v1_cluster, 13);
 
 /**
  * @generated from message crdtmesh.v1.SystemStatus
@@ -744,7 +793,7 @@ export type SystemStatus = Message<"crdtmesh.v1.SystemStatus"> & {
  * Use `create(SystemStatusSchema)` to create a new message.
  */
 export const SystemStatusSchema: GenMessage<SystemStatus> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 13);
+  messageDesc(file_crdtmesh_v1_cluster, 14);
 
 /**
  * @generated from message crdtmesh.v1.RemoveMemberRequest
@@ -768,7 +817,7 @@ export type RemoveMemberRequest = Message<"crdtmesh.v1.RemoveMemberRequest"> & {
  * Use `create(RemoveMemberRequestSchema)` to create a new message.
  */
 export const RemoveMemberRequestSchema: GenMessage<RemoveMemberRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 14);
+  messageDesc(file_crdtmesh_v1_cluster, 15);
 
 /**
  * @generated from message crdtmesh.v1.RemoveMemberResponse
@@ -787,7 +836,7 @@ export type RemoveMemberResponse = Message<"crdtmesh.v1.RemoveMemberResponse"> &
  * Use `create(RemoveMemberResponseSchema)` to create a new message.
  */
 export const RemoveMemberResponseSchema: GenMessage<RemoveMemberResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 15);
+  messageDesc(file_crdtmesh_v1_cluster, 16);
 
 /**
  * @generated from message crdtmesh.v1.ReclaimRequest
@@ -813,7 +862,7 @@ export type ReclaimRequest = Message<"crdtmesh.v1.ReclaimRequest"> & {
  * Use `create(ReclaimRequestSchema)` to create a new message.
  */
 export const ReclaimRequestSchema: GenMessage<ReclaimRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 16);
+  messageDesc(file_crdtmesh_v1_cluster, 17);
 
 /**
  * @generated from message crdtmesh.v1.ReclaimResponse
@@ -852,7 +901,7 @@ export type ReclaimResponse = Message<"crdtmesh.v1.ReclaimResponse"> & {
  * Use `create(ReclaimResponseSchema)` to create a new message.
  */
 export const ReclaimResponseSchema: GenMessage<ReclaimResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 17);
+  messageDesc(file_crdtmesh_v1_cluster, 18);
 
 /**
  * @generated from message crdtmesh.v1.StrandedCounter
@@ -886,7 +935,7 @@ export type StrandedCounter = Message<"crdtmesh.v1.StrandedCounter"> & {
  * Use `create(StrandedCounterSchema)` to create a new message.
  */
 export const StrandedCounterSchema: GenMessage<StrandedCounter> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 18);
+  messageDesc(file_crdtmesh_v1_cluster, 19);
 
 /**
  * @generated from message crdtmesh.v1.RevokeRequest
@@ -912,7 +961,7 @@ export type RevokeRequest = Message<"crdtmesh.v1.RevokeRequest"> & {
  * Use `create(RevokeRequestSchema)` to create a new message.
  */
 export const RevokeRequestSchema: GenMessage<RevokeRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 19);
+  messageDesc(file_crdtmesh_v1_cluster, 20);
 
 /**
  * @generated from message crdtmesh.v1.RevokeResponse
@@ -959,7 +1008,7 @@ export type RevokeResponse = Message<"crdtmesh.v1.RevokeResponse"> & {
  * Use `create(RevokeResponseSchema)` to create a new message.
  */
 export const RevokeResponseSchema: GenMessage<RevokeResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 20);
+  messageDesc(file_crdtmesh_v1_cluster, 21);
 
 /**
  * @generated from message crdtmesh.v1.LeaveRequest
@@ -972,7 +1021,7 @@ export type LeaveRequest = Message<"crdtmesh.v1.LeaveRequest"> & {
  * Use `create(LeaveRequestSchema)` to create a new message.
  */
 export const LeaveRequestSchema: GenMessage<LeaveRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 21);
+  messageDesc(file_crdtmesh_v1_cluster, 22);
 
 /**
  * @generated from message crdtmesh.v1.LeaveResponse
@@ -985,7 +1034,7 @@ export type LeaveResponse = Message<"crdtmesh.v1.LeaveResponse"> & {
  * Use `create(LeaveResponseSchema)` to create a new message.
  */
 export const LeaveResponseSchema: GenMessage<LeaveResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 22);
+  messageDesc(file_crdtmesh_v1_cluster, 23);
 
 /**
  * @generated from message crdtmesh.v1.ExplainRequest
@@ -1011,7 +1060,7 @@ export type ExplainRequest = Message<"crdtmesh.v1.ExplainRequest"> & {
  * Use `create(ExplainRequestSchema)` to create a new message.
  */
 export const ExplainRequestSchema: GenMessage<ExplainRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 23);
+  messageDesc(file_crdtmesh_v1_cluster, 24);
 
 /**
  * @generated from message crdtmesh.v1.ExplainResponse
@@ -1087,7 +1136,7 @@ export type ExplainResponse = Message<"crdtmesh.v1.ExplainResponse"> & {
  * Use `create(ExplainResponseSchema)` to create a new message.
  */
 export const ExplainResponseSchema: GenMessage<ExplainResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 24);
+  messageDesc(file_crdtmesh_v1_cluster, 25);
 
 /**
  * What this node knows of the dots of one replica id, which is one run of one node.
@@ -1155,7 +1204,7 @@ export type EntryWriter = Message<"crdtmesh.v1.EntryWriter"> & {
  * Use `create(EntryWriterSchema)` to create a new message.
  */
 export const EntryWriterSchema: GenMessage<EntryWriter> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 25);
+  messageDesc(file_crdtmesh_v1_cluster, 26);
 
 /**
  * @generated from message crdtmesh.v1.DotInterval
@@ -1177,7 +1226,7 @@ export type DotInterval = Message<"crdtmesh.v1.DotInterval"> & {
  * Use `create(DotIntervalSchema)` to create a new message.
  */
 export const DotIntervalSchema: GenMessage<DotInterval> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 26);
+  messageDesc(file_crdtmesh_v1_cluster, 27);
 
 /**
  * @generated from message crdtmesh.v1.ChangesRequest
@@ -1203,7 +1252,7 @@ export type ChangesRequest = Message<"crdtmesh.v1.ChangesRequest"> & {
  * Use `create(ChangesRequestSchema)` to create a new message.
  */
 export const ChangesRequestSchema: GenMessage<ChangesRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 27);
+  messageDesc(file_crdtmesh_v1_cluster, 28);
 
 /**
  * @generated from message crdtmesh.v1.ChangesResponse
@@ -1234,7 +1283,7 @@ export type ChangesResponse = Message<"crdtmesh.v1.ChangesResponse"> & {
  * Use `create(ChangesResponseSchema)` to create a new message.
  */
 export const ChangesResponseSchema: GenMessage<ChangesResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 28);
+  messageDesc(file_crdtmesh_v1_cluster, 29);
 
 /**
  * One change. If `before` or `after` is absent, the entry did not exist at that point.
@@ -1294,7 +1343,7 @@ export type EntryChange = Message<"crdtmesh.v1.EntryChange"> & {
  * Use `create(EntryChangeSchema)` to create a new message.
  */
 export const EntryChangeSchema: GenMessage<EntryChange> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 29);
+  messageDesc(file_crdtmesh_v1_cluster, 30);
 
 /**
  * @generated from message crdtmesh.v1.Revision
@@ -1316,7 +1365,7 @@ export type Revision = Message<"crdtmesh.v1.Revision"> & {
  * Use `create(RevisionSchema)` to create a new message.
  */
 export const RevisionSchema: GenMessage<Revision> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 30);
+  messageDesc(file_crdtmesh_v1_cluster, 31);
 
 /**
  * The durable work of one kind for one action.
@@ -1387,7 +1436,7 @@ export type WorkStatus = Message<"crdtmesh.v1.WorkStatus"> & {
  * Use `create(WorkStatusSchema)` to create a new message.
  */
 export const WorkStatusSchema: GenMessage<WorkStatus> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 31);
+  messageDesc(file_crdtmesh_v1_cluster, 32);
 
 /**
  * How far a consumer group or a projection is behind one source.
@@ -1446,7 +1495,7 @@ export type SourceLag = Message<"crdtmesh.v1.SourceLag"> & {
  * Use `create(SourceLagSchema)` to create a new message.
  */
 export const SourceLagSchema: GenMessage<SourceLag> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 32);
+  messageDesc(file_crdtmesh_v1_cluster, 33);
 
 /**
  * @generated from service crdtmesh.v1.Cluster
