@@ -37,6 +37,7 @@ FEATURES = frozenset(
         *[f"operator: {kind}" for kind in OPERATIONS],
         *["event", "instance", "ttl", "remote", "write", "delete", "wait", "policy", "repeat_calls", "timeout"],
         *["small limits", "three nodes", "read", "equal calls", "every node", "join", "outage in a join"],
+        *["return", "slow return"],
         *SENDINGS,
     }
 )
@@ -56,6 +57,9 @@ def pairs_of(application: Application, ran: Collection[str]) -> set[tuple[str, s
     shared = {f"operator: {operation.kind}" for operation in application.operations}
     shared |= _named({"small limits": application.has_small_limits, "three nodes": application.nodes > 1})
     shared |= _named({"join": application.join, "outage in a join": application.join and application.join.outage})
+    shared |= _named(
+        {"return": application.absence, "slow return": application.absence and application.absence.backlog_s}
+    )
     features = {work.call.action: shared | _sending_of(work) for work in application.works}
     for call, _, work in application.places():
         if call.action in ran:

@@ -21,10 +21,12 @@ from tests.applications.program import (
     MESSAGES,
     NESTED,
     ORIGINS,
+    RETURNS_AT_S,
     ROUTES,
     STATELESS,
     TASKS,
     WITH_ID,
+    Absence,
     Actor,
     Application,
     Call,
@@ -58,7 +60,18 @@ _FAULTS_MAX = 3
 
 def draw(seed: int, without: Collection[str] = ()) -> Application:
     """Returns the application of a seed. `without` may have "faults", "waits", "races" and what a release lacks."""
+    rng = random.Random(f"absence {seed}")
+    if "faults" not in without and rng.random() < 0.15:
+        return _with_absence(_Generator(seed, {*without, "faults"}).application(), rng)
     return _Generator(seed, without).application()
+
+
+def _with_absence(application: Application, rng: random.Random) -> Application:
+    """Moves most work to the moment at which its node returns. Another fault could put that node offline again."""
+    absence = Absence(rng.choice(["stop node", "crash node", "suspend", "partition"]), rng.choice([0, 3, 8]))
+    works = [replace(work, at_s=work.at_s + rng.choice([0, RETURNS_AT_S, RETURNS_AT_S])) for work in application.works]
+    operations = tuple(each for each in application.operations if each.kind != "restart")
+    return replace(application, works=tuple(works), operations=operations, nodes=3, absence=absence)
 
 
 class _Generator:

@@ -7,6 +7,7 @@ from unittest import mock
 
 from crdtmesh.runtime import wiring
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
+from crdtmesh.runtime.registry.standing.view import StandingView
 from crdtmesh.runtime.turns import event_pipeline
 from crdtmesh.runtime.turns.late_attempts import LateAttempts
 from crdtmesh.runtime.turns.pending_routes import PendingRoutes
@@ -46,7 +47,12 @@ def calls_are_ordered_by_their_names() -> AbstractContextManager[object]:
     return mock.patch.object(ScheduledCalls, "write_time_of", return_value=0)
 
 
+def returning_node_trusts_its_copy() -> AbstractContextManager[object]:
+    return mock.patch.object(StandingView, "permits", return_value=True)
+
+
 BUGS = (
+    Bug(returning_node_trusts_its_copy, "returning_node_keeps_spawns_and_messages"),
     Bug(calls_are_ordered_by_their_names, "durable_calls_of_a_turn_start_in_order"),
     Bug(event_id_has_the_ballot, "event_keeps_its_id_after_a_restart"),
     Bug(expiry_ignores_open_work, "expired_instance_keeps_the_pin_of_a_waiting_route"),

@@ -194,6 +194,21 @@ class Join:
     outage_s: int = 1
 
 
+@dataclass(frozen=True)
+class Absence:
+    """`n1` is away from `LEAVES_AT_S` until `RETURNS_AT_S`, by a "stop node", "crash node", "suspend" or "partition".
+
+    With `backlog_s`, it returns behind a slow line, and needs that long for the directory alone.
+    """
+
+    kind: str
+    backlog_s: int = 0
+
+
+LEAVES_AT_S = 2
+RETURNS_AT_S = 22
+
+
 class Place(NamedTuple):
     """A call, the calls that lead to it, and their work."""
 
@@ -219,6 +234,7 @@ class Application:
     has_small_limits: bool = False
     network_seed: int = 0
     join: Join | None = None
+    absence: Absence | None = None
 
     def actor(self, name: str) -> Actor:
         return next(actor for actor in self.actors if actor.name == name)
@@ -260,6 +276,8 @@ def is_valid(application: Application) -> bool:
     if not all(place.call.actor in names for place in places):
         return False
     if application.join is not None and not (application.nodes == 3 and application.join.nodes):
+        return False
+    if application.absence is not None and application.nodes != 3:
         return False
     for actor in application.actors:
         if actor.ttl_s and not (actor.is_template and actor.kind in EXPIRING):

@@ -4,6 +4,7 @@ from typing import NamedTuple
 
 from tests.applications.program import (
     EVERY_NODE,
+    Absence,
     Actor,
     Application,
     Call,
@@ -234,6 +235,25 @@ REGRESSIONS = (
         Application(
             (Actor("a", "available"), Actor("b", "stateless")),
             (Work(Call("client with id", "a", "a1", (Write(), Call("pipe", "b", "b1"))), copies=4, sending="twice"),),
+        ),
+    ),
+    Regression(
+        "returning_node_keeps_spawns_and_messages",
+        "return_loses_nothing",
+        Application((Actor("a"),), (Work(Call("client", "a", "a1")),), nodes=3, absence=Absence("stop node", 8)),
+    ),
+    Regression(
+        "instance_that_is_created_beside_its_expired_state_ends",
+        "views_agree",
+        _one_work(
+            Call(
+                "durable",
+                "b",
+                "b1",
+                (Call("one-way", "c", "c2"), Call("nested", "c", "c1", (Write(),)), Fail(how="retry in 1h")),
+            ),
+            Actor("b"),
+            Actor("c", is_template=True, ttl_s=5),
         ),
     ),
     Regression("read_behind_a_route_runs_again", "read_runs_again", READ_BEHIND_A_ROUTE),

@@ -24,8 +24,9 @@ from tests.applications.driver import Driver
 from tests.applications.facts import SMALL_LIMIT
 from tests.applications.handlers import SYSTEM, address, system_of
 from tests.applications.history import History, Period, Reading, Run
-from tests.applications.machines import machines_of, without_machines
-from tests.applications.program import Actor, Application, Fault, Join, Operation
+from tests.applications.machines import Cluster, machines_of, without_machines
+from tests.applications.program import LEAVES_AT_S, RETURNS_AT_S, Absence, Actor, Application, Fault, Join, Operation
+from tests.applications.readers import Readers
 from tests.applications.shrinker import shrink
 from tests.applications.views import disagreements, view_of
 
@@ -33,6 +34,7 @@ ABSENCE_S = 40
 _REMOTE = "remote"
 _TIMEOUT_S = 20
 _TRANSFER_S = 8
+_SLOW_BYTES_PER_S = 250_000
 
 # The time that is simulated in full after a repair. The cluster's own 30 s would be most of the cost of a seed.
 _CALM_NS = 4 * 10**9
@@ -60,7 +62,12 @@ def judge(application: Application) -> Verdict:
         found[:] = await driver.run(cluster)
 
     with _patched(application):
-        run = play(test, [_idle_system()], application.network_seed, count=application.nodes)
+        run = play(
+            test,
+            [driver.readers.system if application.absence else _idle_system()],
+            application.network_seed,
+            count=application.nodes,
+        )
     if run.error is not None:
         found[:] = [Violation("keeps_running", None, "has failed: " + "".join(traceback.format_exception(run.error)))]
     return Verdict(found, driver.history)
@@ -85,6 +92,8 @@ def _patched(application: Application) -> Iterator[None]:
         stack.enter_context(mock.patch.object(simulation, "CALM_NS", _CALM_NS))
         if (join := application.join) is not None:
             stack.enter_context(without_machines(() if join.replaces else join.nodes))
+        elif application.absence is not None:
+            stack.enter_context(without_machines(()))
         if application.has_small_limits:
             stack.enter_context(
                 mock.patch.multiple(operation_ids, OPERATION_IDS_PER_KEY_MAX=SMALL_LIMIT, PRUNE_EVERY=2)
@@ -101,6 +110,10 @@ class _RunningHost(NamedTuple):
 
 
 class _ClusterDriver(Driver):
+    def __init__(self, application: Application) -> None:
+        super().__init__(application)
+        self.readers = Readers()
+
     async def run(self, cluster: Any) -> list[Violation]:
         self._loop = asyncio.get_running_loop()
         self._context = contextvars.copy_context()
@@ -121,6 +134,8 @@ class _ClusterDriver(Driver):
         self.begin(cluster)
         if join:
             await self.start(self._join(join))
+        if absence := self.application.absence:
+            await self.start(self._leave_and_return(absence))
         for is_late in (False, True):
             await self.play(is_late=is_late)
             if any(each.rule == success_is_kept.__name__ for each in violations(self.application, self.history)):
@@ -128,6 +143,9 @@ class _ClusterDriver(Driver):
                 await self.rest()
             if found := violations(self.application, self.history):
                 break
+        if absence:
+            await self.readers.observe(self.client("n2"))
+            found += [Violation("return_loses_nothing", None, text) for text in self.readers.problems()]
         return found
 
     def client(self, node: str) -> Client:
@@ -260,6 +278,29 @@ class _ClusterDriver(Driver):
                 with self._period(self.history.disruptions, "crash node", ", ".join(join.outage)):
                     await self._cut_power(join)
             await self.world.recover()
+
+    async def _leave_and_return(self, absence: Absence) -> None:
+        cluster, office = Cluster(self.world), self.client("n2")
+        await self.readers.before(office)
+        await cluster.wait(LEAVES_AT_S - self.now_s())
+        with self._period(self.history.disruptions, absence.kind.replace("suspend", "freeze node"), "n1"):
+            if absence.kind == "suspend":
+                cluster.suspend("n1", RETURNS_AT_S - LEAVES_AT_S)
+            else:
+                getattr(cluster, absence.kind.removesuffix(" node"))("n1")
+            await cluster.wait(12)
+            await cluster.store("n2", absence.backlog_s * _SLOW_BYTES_PER_S / 1e6, "_mesh")
+            await self.readers.meanwhile(office)
+            await cluster.wait(RETURNS_AT_S - self.now_s())
+
+            cluster.limit_links(_SLOW_BYTES_PER_S if absence.backlog_s else 0)
+            if absence.kind == "partition":
+                cluster.heal()
+                await cluster.until(lambda: cluster.is_linked("n1"))
+            elif absence.kind != "suspend":
+                await cluster.bring_back("n1")
+            await asyncio.gather(self.readers.on_return(self.client("n1")), cluster.wait(2 * absence.backlog_s))
+            await cluster.recover()
 
     async def _cut_power(self, join: Join) -> None:
         """Only the nodes crash. Their hosts reconnect."""
