@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import itertools
 import random
 
 import pytest
@@ -10,37 +9,15 @@ import pytest
 from crdtmesh.crdts import Operation
 from crdtmesh.sdk import CallError, Client
 from crdtmesh.trial.local_node import StartError
-from examples.shop.actors import Ledger, Sale, Stock
+from examples.shop.actors import Stock
 from tests.e2e.cli import eventually
+from tests.e2e.shop_tills import ACTORS, Tills
 from tests.e2e.watch import status
 from tests.waits import HANG_S
 
-ACTORS = ("--actors", "examples.shop.actors:system")
 OLD_ENTRIES = 600
 # The sales saturate two cores, and the transfer yields to them. It takes 30 s alone, and minutes on a busy machine.
 TRANSFER_S = 3 * HANG_S
-
-
-class Tills:
-    """Clients that sell at each node, and their own ledger."""
-
-    def __init__(self):
-        self.acknowledged = set()
-        self.possible = set()
-        self._numbers = itertools.count()
-
-    async def sell_at(self, node):
-        while True:
-            sale = Sale(f"sale-{next(self._numbers)}", "tea", 350, "good", node.name, 0)
-            self.possible.add(sale.id)
-            try:
-                async with Client(node.grpc, timeout=3) as client:
-                    await client.actor(Stock, "tea").sell(sale)
-                self.acknowledged.add(sale.id)
-            except CallError as error:
-                if error.outcome == "not_applied":
-                    self.possible.remove(sale.id)
-            await asyncio.sleep(0.05)
 
 
 async def start_until_killed(starting):
@@ -93,11 +70,4 @@ async def test_books_agree_with_the_tills_after_a_power_cut_during_the_transfer(
             task.cancel()
 
     async with Client(new[0].grpc) as client:
-
-        async def are_all_booked():
-            orders = {each.name for each in await client.instances("shop", parent="order")}
-            books = await client.actor(Ledger, "ledger").books()
-            booked = sum(each.orders for each in (books.today, *books.reports.values()))
-            return tills.acknowledged <= orders <= tills.possible and len(orders) == booked
-
-        assert await eventually(are_all_booked)
+        assert await eventually(lambda: tills.are_booked(client))
