@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import socket
+import sys
 import tempfile
 import weakref
 from collections.abc import AsyncIterator
@@ -13,12 +15,15 @@ from unittest.mock import AsyncMock, Mock
 
 import grpc
 import grpc.aio
+import psutil
 import pytest
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 
+from crdtmesh.common.operating_system import TCP_NOTSENT_LOWAT
 from crdtmesh.edge.access import Access
 from crdtmesh.edge.grpc_api.failures import Failed, answering
 from crdtmesh.edge.grpc_api.pubsub import Messages
+from crdtmesh.edge.grpc_api.send_queues import UNSENT_BYTES_MAX
 from crdtmesh.edge.grpc_api.server import POLL_S, POLLS_MAX, GrpcServer, Service
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, actors_pb2_grpc, state_pb2, state_pb2_grpc
@@ -199,3 +204,13 @@ async def test_only_the_name_readiness_follows_the_nodes_readiness(server: GrpcS
         assert statuses.NOT_SERVING == (await health.Check(request)).status
         assert statuses.SERVING == (await health.Check(health_pb2.HealthCheckRequest())).status
         following.cancel()
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="other systems need not pass the option on to connections")
+async def test_accepted_connection_queues_few_unsent_bytes(server: GrpcServer) -> None:
+    async with grpc.aio.insecure_channel(f"127.0.0.1:{server.port}") as channel:
+        await channel.channel_ready()
+        own = [each for each in psutil.Process().net_connections("tcp") if each.laddr.port == server.port]
+        (accepted,) = [each for each in own if each.raddr]
+        with socket.fromfd(accepted.fd, accepted.family, accepted.type) as connection:
+            assert UNSENT_BYTES_MAX == connection.getsockopt(socket.IPPROTO_TCP, TCP_NOTSENT_LOWAT)

@@ -1,7 +1,9 @@
 """The relay of HTTP/2 connections on the port that gRPC shares with HTTP/1.1."""
 
 import asyncio
+from unittest.mock import Mock
 
+from crdtmesh.edge.grpc_api.send_queues import RelayBuffer
 from crdtmesh.edge.grpc_api.shared_port import SharedPort, _End
 
 
@@ -27,3 +29,11 @@ async def test_relay_closes_its_sockets_once_both_sides_have_ended(monkeypatch) 
         shared.stop()
 
     assert [True, True] == [transport.is_closing() for transport in ends]
+
+
+def test_relay_buffers_much_only_while_the_client_reads_quickly() -> None:
+    to_client = Mock(is_closing=lambda: False)
+    buffer = RelayBuffer(to_client, Mock(), now_s=0)
+    for size_bytes, now_s, is_large in (200_000, 0.01, False), (9_000_000, 0.5, True), (32_000, 2, False):
+        buffer.relayed(size_bytes, now_s)
+        assert is_large == bool(*to_client.set_write_buffer_limits.call_args.args)
