@@ -313,10 +313,6 @@ actor.expired_entry_restarted
     An expired entry was emptied for a write while a voter was missing. If that side has extended it, content is lost.
   > Write such entries at a majority, or use instances with a template's ttl. For rate limiters and caches, nothing.
 
-actor.keys_sorted
-    A direct update sorts the keys of a JSON state, which were in another order.
-  > If handlers depend on the order of a dict, restore it, and change the state by an action. Otherwise nothing.
-
 actor.level_unknown
     A direct update did not wait for its actor's declared level, because this node has no host of it, and lacks voters.
   > If such an update should fail instead, pass `write=` with it.

@@ -74,6 +74,7 @@ class Gauges(NamedTuple):
         vanished_hosts: number of hosts that vanished without leaving, and that `status` still warns about.
         remotes: the systems of other meshes.
         stranded_rights: the rights that former members hold in all bounded counters.
+        silent_hosts: number of this node's hosts that have sent nothing long after a call to them has timed out.
         hung_handlers: number of abandoned handlers of concurrent actors that still run at this node's hosts.
         standings: for each standing, whether this node's copy has it.
         missing_events: the replication events that this node has missed, and is fetching.
@@ -97,6 +98,7 @@ class Gauges(NamedTuple):
     remotes: Sequence[RemoteRow] = ()
     stranded_rights: int = 0
     hung_handlers: int = 0
+    silent_hosts: int = 0
     vanished_hosts: int = 0
     standings: Mapping[str, bool] = MappingProxyType({})
     missing_events: int = 0
@@ -333,6 +335,11 @@ def _gauge_families(gauges: Gauges) -> Iterator[Metric]:
         "crdtmesh_missing_events",
         "Replication events that this node missed while it was away, and is still fetching.",
         gauges.missing_events,
+    )
+    yield GaugeMetricFamily(
+        "crdtmesh_silent_hosts",
+        "Hosts of this node that have sent nothing for at least 30 seconds since a call to them timed out.",
+        gauges.silent_hosts,
     )
     yield from work_families(gauges.work)
     yield from remote_families(gauges.remotes)

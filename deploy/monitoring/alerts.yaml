@@ -17,6 +17,11 @@ groups:
         for: 5m
         annotations:
           summary: "A host of {{ $labels.instance }} is gone without leaving. crdtmesh status names its actors."
+      - alert: CrdtmeshHostSilent
+        expr: crdtmesh_silent_hosts > 0
+        for: 1m
+        annotations:
+          summary: "A host of {{ $labels.instance }} has sent nothing since a call to it timed out. crdtmesh status names the call; restart the host if it is blocked."
       - alert: CrdtmeshDiskShort
         expr: crdtmesh_disk_free_bytes < 67108864
         for: 1m

@@ -5,6 +5,7 @@ still applied. `registry.phases` lists the outcome of a timeout in each phase.
 """
 
 from collections.abc import Callable, Iterable
+from typing import Final
 
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import ErrorCode, Outcome
@@ -19,6 +20,9 @@ from crdtmesh.runtime.routing.unplaced import RIGHTS_AWAITED
 from crdtmesh.runtime.turns import open_streams
 from crdtmesh.runtime.turns.dispatch import Turns
 from crdtmesh.runtime.turns.replies import Replies
+
+# A caller's own timer starts first, so it may cancel a call this long before the node's deadline.
+_TIMEOUT_LEAD_NS: Final = 1_000_000_000
 
 
 class CallCancellation:
@@ -68,6 +72,7 @@ class CallCancellation:
             if turn.kind is TurnKind.UPDATE and turn.activation is not None and turn.activation.claim.preemptions:
                 # One report for the system, because those of a thousand keys would displace all other warnings.
                 self._kernel.warn(Hazard.BALLOTS_CONTENDED, ActorAddress(turn.actor.system, "*"), "update")
+            self._lifecycle.call_timed_out(turn, now_ns=now_ns)
             message = self._timeout_message(turn) + self._turns.advice.for_timeout(turn)
             self._end(turn, ErrorCode.TIMEOUT, message + self._absence_note(turn.actor))
         self._resume_unblocked()
@@ -122,6 +127,8 @@ class CallCancellation:
                 continue
             turn.caller = None
             self._turns.advice.cancelled(turn)
+            if turn.deadline_ns < self._kernel.now_ns + _TIMEOUT_LEAD_NS:
+                self._lifecycle.call_timed_out(turn, now_ns=self._kernel.now_ns)
             if turn.phase is TurnPhase.QUEUED:
                 self._take_out(turn)
                 turn.phase = TurnPhase.DONE

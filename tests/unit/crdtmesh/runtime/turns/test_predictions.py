@@ -4,30 +4,21 @@ import pytest
 
 from crdtmesh.crdts.parts import divisible
 from crdtmesh.runtime.turns.predictions import unforeseen_parts
-from crdtmesh.sdk import ORMap, ORSet, RWMap, StateWarning, UWMap
+from crdtmesh.sdk import ORMap, ORSet, RWMap, UWMap
 
 REMOVALS = [lambda state: state.remove("cart"), lambda state: state.reset() if type(state) is RWMap else state.clear()]
 
 
-@pytest.mark.filterwarnings("ignore:this value was read before")
 @pytest.mark.parametrize("kind", [ORMap, RWMap, UWMap])
 @pytest.mark.parametrize("remove", REMOVALS)
 @pytest.mark.parametrize("before", [{}, {"cart": {"ORSet": ("milk",)}}])
-def test_update_of_a_value_from_before_its_removal_is_in_the_copy_or_is_corrected(kind, remove, before):
+def test_update_of_a_value_from_before_its_removal_is_in_the_copy(kind, remove, before):
     state = kind()
     state.load_value(before)
     cart = state["cart", ORSet]
     remove(state)
     state["cart", ORSet].add("tea")
     cart.add("oats")
-    corrected = unforeseen_parts(kind.type_name, None, state.pending)
-    assert "oats" in state["cart", ORSet] or divisible(kind.type_name).part_name("cart") in corrected
-
-
-def test_update_of_a_value_from_before_its_removal_warns():
-    state = RWMap()
-    cart = state["cart", ORSet]
-    state.remove("cart")
-    state["cart", ORSet].add("tea")
-    with pytest.warns(StateWarning, match="read before its key was removed"):
-        cart.add("oats")
+    assert "oats" in state["cart", ORSet]
+    if before:  # a host before 1.0 lacks the update, and needs the node's correction
+        assert divisible(kind.type_name).part_name("cart") in unforeseen_parts(kind.type_name, None, state.pending)
