@@ -11,7 +11,6 @@ from typing import Any
 
 from crdtmesh.sdk import CallError, Client
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, values_pb2
-from tests.applications.facts import facts_of
 from tests.applications.handlers import ATTEMPTS_MAX, DELAY_S, SYSTEM, address, recorded, text_of, write_in
 from tests.applications.history import Attempt, Failure, History, Run, Unit
 from tests.applications.program import (
@@ -133,7 +132,8 @@ class Driver:
         while True:
             runs = len(history.runs)
             await self.world.advance(_POLL_S)
-            is_stuck = self.now_s() - max([since_s, *[run.started_s for run in history.runs]]) > _STUCK_S
+            healed_s = [each.ended_s for each in history.disruptions if each.kind == "partition"]
+            is_stuck = self.now_s() - max([since_s, *healed_s, *[run.started_s for run in history.runs]]) > _STUCK_S
             if is_stuck or not (self.is_busy() or len(history.runs) > runs):
                 rows = await self._rows()
                 if is_stuck or all(due_s > self.now_s() + _SOON_S for due_s in self._due_s(rows)):
@@ -178,11 +178,8 @@ class Driver:
             return
         letters = [row for row in await self._rows() if row.phase == "given up"]
         options = {"force": True} if operation.kind == "force" else {}
-        facts = facts_of(self.application, self.history)
         for row in letters:
             self.history.dead_letters[_unit_of(row)] = row.reason
-            if operation.kind == "retry" and facts[_unit_of(row)].has_two_outcomes:
-                continue  # concepts/guarantees.md, "Not guaranteed"
             if options:
                 self.history.forced.add(_unit_of(row))
             with self._recording_failure("retry_calls"):

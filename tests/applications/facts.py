@@ -23,9 +23,6 @@ SMALL_LIMIT = 3
 """The size of the deduplication window and the most waiting routes, in an application with small limits."""
 
 _WINDOW_S = 600
-# A node's lease outlasts the start of a partition by this long, and its last writes before that may not get out.
-_LEASE_S = 2
-_PUSH_S = 0.1
 # A time that a handler records and the time that its node stores differ by less than this.
 _MARGIN_S = 2
 
@@ -94,6 +91,11 @@ class Facts:
         return self.actor.kind in SINGLE_WRITERS or (self.actor.kind in CRDTS and self.application.nodes == 1)
 
     @property
+    def requests_equal_tasks(self) -> bool:
+        """reference/applied-once.md: whether it is part of a task, and passes the same argument in each run."""
+        return self.origin.is_task and self.actor.kind in (*STATELESS, *CRDTS) and not self.writes
+
+    @property
     def is_lossy(self) -> bool:
         """guides/actors.md, "Trading consistency for availability": an acknowledged turn may be lost."""
         return self.actor.kind in ("local", "available") and (self.application.nodes > 1 or self.history.disruptions)
@@ -110,7 +112,7 @@ class Facts:
         if parent is None:
             return 1
         if self.call.by not in (*NESTED, *ROUTES) or self.is_task:
-            is_once = parent.is_exact and parent.writes
+            is_once = (parent.is_exact and parent.writes) or (self.call.by in TASKS and parent.requests_equal_tasks)
             return min(len(parent.returned), parent.permitted) if is_once else len(parent.returned)
         return len(parent.runs) if self.is_repeated else min(len(parent.runs), parent.permitted)
 
@@ -166,18 +168,6 @@ class Facts:
         in_one_turn = max(Counter(each.caller for each in self.attempts if each.outcome == "ok").values())
         is_needed = self.call in parent.call.steps and self.call.catch != "ignore"
         return max(in_one_turn, self.call.times * parent.required if is_needed else 0)
-
-    @property
-    def has_two_outcomes(self) -> bool:
-        """Whether a call or message has succeeded, and has also failed at a partitioned node that had a lease."""
-        partitions = [each for each in self.history.disruptions if each.kind == "partition"]
-        failed = [run for each in self.chain for run in each.runs if run.end != "returned"]
-        is_split = any(
-            each.target == run.node and each.started_s - _PUSH_S <= run.ended_s <= each.started_s + _LEASE_S
-            for each in partitions
-            for run in failed
-        )
-        return is_split and self.call.by != "job" and bool(self.chain[-1].returned)
 
     def may_have_ended_since(self, run: Run) -> bool:
         """Whether the state may have expired or been deleted since a run."""

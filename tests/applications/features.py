@@ -9,6 +9,8 @@ from tests.applications.program import (
     EVERY_NODE,
     FAULTS,
     KINDS,
+    LONG_PARTITION_S,
+    NAMINGS,
     NESTED,
     ORIGINS,
     ROUTES,
@@ -39,6 +41,8 @@ FEATURES = frozenset(
         *["small limits", "three nodes", "read", "equal calls", "every node", "join", "outage in a join"],
         *["return", "slow return"],
         *SENDINGS,
+        *NAMINGS,
+        "long partition",
     }
 )
 
@@ -60,6 +64,7 @@ def pairs_of(application: Application, ran: Collection[str]) -> set[tuple[str, s
     shared |= _named(
         {"return": application.absence, "slow return": application.absence and application.absence.backlog_s}
     )
+    shared |= _named({"long partition": any(each.duration_s == LONG_PARTITION_S for each in application.operations)})
     features = {work.call.action: shared | _sending_of(work) for work in application.works}
     for call, _, work in application.places():
         if call.action in ran:
@@ -72,7 +77,7 @@ def _sending_of(work: Work) -> set[str]:
 
 
 def _features_of(call: Call, actor: Actor) -> set[str]:
-    features = {call.by, actor.kind, f"catch: {call.catch}"}
+    features = {call.by, call.naming, actor.kind, f"catch: {call.catch}"}
     features |= _named({"instance": actor.is_template, "ttl": actor.ttl_s, "remote": actor.is_remote})
     features |= _named({"policy": call.policy, "repeat_calls": call.repeats_calls, "timeout": call.timeout_s})
     features |= _named({"equal calls": call.times > 1})

@@ -43,6 +43,7 @@ from tests.applications.program import (
     may_call,
     may_take,
 )
+from tests.applications.requests import with_repeated_requests
 
 FAILURES = ("error", "refusal", "status", "retry in 2s", "retry in 1h")
 CATCHES = ("ignore", "retry", "compensate")
@@ -63,7 +64,8 @@ def draw(seed: int, without: Collection[str] = ()) -> Application:
     rng = random.Random(f"absence {seed}")
     if "faults" not in without and rng.random() < 0.15:
         return _with_absence(_Generator(seed, {*without, "faults"}).application(), rng)
-    return _Generator(seed, without).application()
+    application = _Generator(seed, without).application()
+    return application if "faults" in without else with_repeated_requests(application, seed)
 
 
 def _with_absence(application: Application, rng: random.Random) -> Application:

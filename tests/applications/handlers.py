@@ -45,6 +45,7 @@ from tests.applications.program import (
 
 SYSTEM = "generated"
 DELAY_S = 2
+NAMED_DELAY_S = 4_000
 ATTEMPTS_MAX = 4
 """How often a client or a handler tries one call."""
 
@@ -254,6 +255,11 @@ class _Handler:
                 ctx.emit(Emitted(call.action, argument))
             case by if by in MESSAGES:
                 ctx.broadcast(call.action, argument, keep=by != "plain message")
+            case "delayed" if call.naming:
+                call_id = f"{call.action} {argument}"
+                if call.naming == "cancel and replace":
+                    ctx.cancel_call(call_id)
+                ctx.effect(name, call.action, argument, parent=parent, delay=NAMED_DELAY_S, call_id=call_id)
             case by:
                 delay_s = DELAY_S if by == "delayed" else None
                 ctx.effect(name, call.action, argument, parent=parent, keep=by == "durable", delay=delay_s)

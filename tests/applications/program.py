@@ -35,8 +35,13 @@ EFFECTS = (*ONE_WAY, "durable", "delayed", "job", "message", "ordered message", 
 
 FAULTS = ("crash host", "crash node", "stop node", "freeze node", "partition", "disconnect")
 
-RETRIES = ("retry", "force", "blind retry")
-"""Of dead letters. "retry" leaves out those whose work has also succeeded, if they failed as a partition began."""
+RETRIES = ("retry", "force")
+"""Of dead letters."""
+
+LONG_PARTITION_S = 750
+"""Outlasts the deduplication window."""
+
+NAMINGS = ("replace", "cancel and replace")
 
 SENDINGS = ("in turn", "together", "twice")
 EVERY_NODE = "*"
@@ -118,6 +123,7 @@ class Call:
         catch: what the handler does if this nested call fails: "ignore" it, "retry" after `unknown`, or "compensate"
             by the nested call `undo` and raise again. By default the error is not caught.
         times: how many equal calls the handler makes in one turn. Each is an operation of its own.
+        naming: one of `NAMINGS`, if this delayed call has a call id. It then waits longer than any retry.
     """
 
     by: str
@@ -129,6 +135,7 @@ class Call:
     catch: str = ""
     undo: Call | None = None
     times: int = 1
+    naming: str = ""
 
     @property
     def calls(self) -> list[Call]:
@@ -269,6 +276,12 @@ def may_take(step: object, actor: Actor) -> bool:
     return not isinstance(step, Write | Read) or actor.kind not in STATELESS
 
 
+def _has_valid_options(call: Call) -> bool:
+    if call.naming and (call.by != "delayed" or call.times > 1):
+        return False
+    return (call.catch != "retry" or call.by == "named") and (call.catch == "compensate") == (call.undo is not None)
+
+
 def is_valid(application: Application) -> bool:
     """Whether the application is a right program, so that every violation is the product's fault."""
     names = {actor.name for actor in application.actors}
@@ -289,7 +302,7 @@ def is_valid(application: Application) -> bool:
         caller = None if parent is None else application.actor(parent.call.actor)
         if not may_call(call.by, caller, actor) or not all(may_take(step, actor) for step in call.steps):
             return False
-        if (call.catch == "retry" and call.by != "named") or (call.catch == "compensate") != (call.undo is not None):
+        if not _has_valid_options(call):
             return False
     return bool(places) and all(each.target in names for each in application.operations if each.kind == "pause")
 

@@ -4,6 +4,7 @@ from typing import NamedTuple
 
 from tests.applications.program import (
     EVERY_NODE,
+    LONG_PARTITION_S,
     Absence,
     Actor,
     Application,
@@ -18,6 +19,7 @@ from tests.applications.program import (
     Work,
     Write,
 )
+from tests.applications.requests import requests
 
 
 class Regression(NamedTuple):
@@ -196,9 +198,37 @@ REGRESSIONS = (
                     Call("durable", "a", "a2", (Call("nested", "z", "z2", (Write(),)),)), at_s=10, copies=4, node="n2"
                 ),
             ),
-            (Operation("partition", at_s=1, target="n1"), Operation("blind retry", at_s=7_220)),
+            (Operation("partition", at_s=1, target="n1"), Operation("retry", at_s=7_220)),
             nodes=3,
             has_small_limits=True,
+        ),
+    ),
+    Regression(
+        "both_sides_of_a_long_partition_request_the_same_work",
+        "applied_once",
+        Application(
+            (Actor("a", "stateless"), Actor("z")),
+            (Work(Call("delayed", "a", "a1", requests("a", "a"))),),
+            (Operation("partition", at_s=1, target="n1", duration_s=LONG_PARTITION_S),),
+            nodes=3,
+        ),
+    ),
+    Regression(
+        "late_retry_replaces_its_named_call",
+        "applied_once",
+        _one_work(
+            Call(
+                "durable",
+                "a",
+                "a1",
+                (
+                    *requests("a", "a"),
+                    Call("delayed", "z", "z1", (Write(),), naming="cancel and replace"),
+                    Call("forward", "z", "z2", (Fail("retry in 1h"),)),
+                ),
+            ),
+            Actor("a", "stateless"),
+            Actor("z"),
         ),
     ),
     Regression(

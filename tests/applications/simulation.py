@@ -36,6 +36,9 @@ _TIMEOUT_S = 20
 _TRANSFER_S = 8
 _SLOW_BYTES_PER_S = 250_000
 
+# So much of a long fault is simulated in full. By then each side has run what it can.
+_FAULT_S_MAX = 40
+
 # The time that is simulated in full after a repair. The cluster's own 30 s would be most of the cost of a seed.
 _CALM_NS = 4 * 10**9
 
@@ -261,7 +264,7 @@ class _ClusterDriver(Driver):
                     await self._stop_host(_REMOTE)
                     await asyncio.sleep(ABSENCE_S)
                 await self._start_host(_REMOTE)
-            case "pause" | "retry" | "blind retry" | "force":
+            case "pause" | "retry" | "force":
                 await super().operate(operation)
 
     async def _join(self, join: Join) -> None:
@@ -342,7 +345,12 @@ class _ClusterDriver(Driver):
                 cluster.partition(node)
             case "disconnect" if host in hosts and not self._hosts[host].ended.done():
                 cluster.disconnect(host)
-        for _ in range(fault.duration_s):  # short sleeps keep the cluster from skipping the time of the fault
+        for _ in range(min(fault.duration_s, _FAULT_S_MAX)):  # short sleeps keep the cluster from skipping time
             await asyncio.sleep(1)
+        if fault.duration_s > _FAULT_S_MAX and fault.kind == "partition":
+            # The isolated node is off for the rest, because its retries would keep the cluster from skipping time.
+            await self._disrupt(Fault("crash node", fault.duration_s - _FAULT_S_MAX), node, host)
+        elif fault.duration_s > _FAULT_S_MAX:
+            await cluster.advance(fault.duration_s - _FAULT_S_MAX)
         await cluster.recover()
         await asyncio.gather(*[self._start_host(name) for name in crashed])

@@ -52,6 +52,22 @@ def test_call_whose_reply_was_lost_does_not_run_again_a_day_later(first, does):
     assert mesh.is_finished()
 
 
+@pytest.mark.parametrize("first", [STATELESS, CRDT])
+def test_task_that_a_remote_call_requests_is_recorded_until_that_call_has_ended(first):
+    mesh = RetryMesh(first, "effect")
+    mesh.failure = FINAL
+    mesh.begin("remote")
+    mesh.wait(HOUR_MS)
+    assert 1 == len(mesh["a"].runtime.finished_tasks)
+
+    mesh.failure = None
+    mesh.retry()
+    mesh.wait(HOUR_MS)
+
+    assert 1 == mesh.ran[BOOKS]
+    assert 0 == len(mesh["a"].runtime.finished_tasks)
+
+
 def test_call_that_was_cancelled_during_its_route_is_not_done():
     mesh = RetryMesh(STATELESS)
     mesh.failure = HANG
