@@ -173,6 +173,22 @@ def test_spawn_of_a_name_that_was_reused_or_has_expired_lasts():
     simulate(scenario, system)
 
 
+def test_spawn_before_the_first_link_survives_an_earlier_deletion():
+    async def scenario(cluster):
+        office = cluster.client("n1")
+        await office.spawn("shop", "hall", parent="lamp")
+        await cluster.wait(1)
+        cluster.partition("n3")
+        await office.delete("shop", "hall", parent="lamp")
+        await cluster.bring_back("n3")
+        await cluster.client("n3").spawn("shop", "hall", parent="lamp")
+        cluster.heal()
+        await cluster.wait(15)
+        assert ["lamp"] == await templates_of(cluster, "hall")
+
+    simulate(scenario, system)
+
+
 def test_node_that_leaves_while_it_is_behind_loses_no_write_of_either_side():
     async def scenario(cluster):
         cluster.partition("n3")

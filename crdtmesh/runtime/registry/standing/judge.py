@@ -37,6 +37,7 @@ class Facts(NamedTuple):
         may_hold: no request is about to fail because it waits for those links or answers.
         lacks_data: a source has yet to list its events, or to send some.
         lacks_directory: these events include some of the directory.
+        expects_lists: that is only presumed, because the sources in question have just been asked for their lists.
         hears_majority: it and the linked peers that are not silent are a majority.
         is_only_voter: it is a majority by itself.
     """
@@ -47,6 +48,7 @@ class Facts(NamedTuple):
     may_hold: bool = True
     lacks_data: bool = False
     lacks_directory: bool = False
+    expects_lists: bool = False
     hears_majority: bool = False
     is_only_voter: bool = False
 
@@ -154,6 +156,8 @@ class Judge:
         rule, contact = RULES[self.standing][basis], self._facts.contact
         if rule is Rule.HOLD and not self._facts.may_hold:
             return Rule.GO
+        if rule is Rule.WAIT and self.standing is Standing.BEHIND and self._facts.expects_lists:
+            return Rule.HOLD
         if rule is Rule.WAIT_IF_ANSWERED:
             return Rule.WAIT if contact is Contact.ANSWERING else Rule.GO
         if rule is Rule.WAIT_IF_PATIENT:

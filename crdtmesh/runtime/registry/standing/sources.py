@@ -78,7 +78,7 @@ class Sources:
             return False
         self.heard.add(peer)
         self._follow_majority(now_ns)
-        if self._open_until_ns is not None and self._open_until_ns <= now_ns:
+        if self.is_settled(now_ns):
             return False
         self._ask(peer)
         self._answers_until_ns = now_ns + FRESH_NS
@@ -121,6 +121,11 @@ class Sources:
         if self._has_slept or self.is_only_voter:
             self._holds_until_ns = min(self._holds_until_ns, until_ns)
 
+    def follow_voters(self, now_ns: int) -> None:
+        """Counts the heard peers again, because a new node learns the voter list only after its links are up."""
+        if self.heard:
+            self._follow_majority(now_ns)
+
     def lease_answered(self, *, is_caught_up: bool) -> None:
         """Makes the voters sources, once, if the lease has lapsed although no link has changed."""
         if is_caught_up:
@@ -158,6 +163,10 @@ class Sources:
         """Whether this node has started or woken in the last seconds."""
         return now_ns < self._arrears.links_until_ns
 
+    def is_settled(self, now_ns: int) -> bool:
+        """Whether this node has heard a majority for so long that a returning peer does not become a source."""
+        return self._open_until_ns is not None and self._open_until_ns <= now_ns
+
     def are_unproven(self, now_ns: int) -> bool:
         """Whether no source has listed events since a recent sleep. The machine may have been carried away."""
         has_only_old_links = self._has_slept and not self._has_new_link
@@ -178,6 +187,10 @@ class Sources:
             return now_ns < self._started_ns + FIRST_LINKS_NS
         # A peer without a link to this node acknowledges a subscription without sending it here.
         return self.is_starting(now_ns) and not linked.issuperset(self._offers.live)
+
+    def expects_lists(self, peers: list[str], now_ns: int) -> bool:
+        """Whether a source has just been asked for its list, and none of these peers has listed missing events."""
+        return now_ns < self._answers_until_ns and set(peers).isdisjoint(self._arrears.awaited_peers())
 
     def has_new_majority(self, now_ns: int) -> bool:
         """Whether a source has just completed a majority, whose answers are due."""

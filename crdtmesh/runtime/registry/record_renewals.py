@@ -1,0 +1,46 @@
+"""Writes a known instance's record again when it is spawned at a node that may have missed its deletion.
+
+The new record also survives a later deletion at a node that has not received it. So it is written only when a peer can
+receive it, and never at a node that has not been away.
+"""
+
+from contextlib import suppress
+from typing import Final
+
+from crdtmesh.replication.errors import ReplicationError
+from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.registry.instances import Instances
+from crdtmesh.runtime.registry.kernel import Kernel
+
+# How long a spawn awaits the first link. Peers back off between their connection attempts.
+_DEFERRAL_NS: Final = 15_000_000_000
+
+
+class RecordRenewals:
+    """Renews records, and remembers the spawns that precede this node's first link."""
+
+    def __init__(self, kernel: Kernel, instances: Instances) -> None:
+        self._kernel: Final = kernel
+        self._instances: Final = instances
+        # For each instance, until when a link may come. After that, the spawn counts as one at an offline node.
+        self._deferred: dict[ActorAddress, int] = {}
+        instances.request_renewal = self._request
+        kernel.standing.link_listeners.append(self._peer_up)
+
+    def _request(self, instance: ActorAddress) -> bool:
+        """Returns whether a record is to be renewed now. Defers the renewal if this node has no link yet."""
+        kernel = self._kernel
+        if not kernel.standing.may_lack_deletions:
+            return False
+        if kernel.replica.lease.linked_peers() or kernel.standing.join.missing:
+            return True
+        self._deferred[instance] = kernel.now_ns + _DEFERRAL_NS
+        return False
+
+    def _peer_up(self) -> None:
+        """Renews the deferred records, before the new link can bring their removal."""
+        deferred, self._deferred = self._deferred, {}
+        with suppress(ReplicationError):  # the node has become read-only
+            for instance, until_ns in deferred.items():
+                if self._kernel.now_ns < until_ns and self._instances.is_recorded(instance):
+                    self._instances.renew(instance, wall_ms=self._kernel.wall_ms)
