@@ -41,7 +41,7 @@ from crdtmesh.replication.levels import MAJORITY, MESH_SYSTEM
 from crdtmesh.replication.log.checkpoint import PeersRow
 from crdtmesh.replication.outputs import Reconciled
 from crdtmesh.replication.quorum import messages as quorum_wire
-from crdtmesh.replication.quorum.catch_up_responses import send_marks, send_promises, send_told
+from crdtmesh.replication.quorum.catch_up_responses import PromiseResponses, send_marks, send_told
 from crdtmesh.replication.quorum.catch_up_targets import EARLY_REQUESTS_MAX, CatchUpTargets
 from crdtmesh.replication.quorum.unknown_voters import UnknownVoters
 from crdtmesh.replication.quorum.voter_lists import VoterLists, needed_of
@@ -91,6 +91,7 @@ class Recovery:
         self._updates = updates
         self._voters = voters
         self._registrations = registrations
+        self._responses = PromiseResponses(kernel, promises)
         self._promises = promises
         self._counter = self._number = number
         self.unlisted: frozenset[str] = frozenset()
@@ -404,6 +405,7 @@ class Recovery:
 
     def peer_down(self, peer: str) -> None:
         """Handles a lost link: drops the peer's deferred catch-up request, and a response that is of no use."""
+        self._responses.peer_down(peer)
         self._waiting.pop(peer, None)
         is_needed = self._registrations.is_listed or not self._has_met
         if peer in self._targets and not (is_needed and self._targets[peer].is_complete):
@@ -506,23 +508,20 @@ class Recovery:
         sends an empty response.
         """
         self._waiting.pop(peer, None)
-        configuration_id, parts, status = quorum_wire.configuration_id_of(number), 0, quorum_wire.VoterStatus.COUNTED
-        if configuration_id is not None:
-            self.follow()
-            is_counted = self._has_history or (
-                configuration_id == self.handoff_id and not self._registrations.is_listed
-            )
-            if configuration_id != self._registrations.configuration_id or not (
-                is_counted or self._is_new or self._is_catching_up
-            ):
-                self._waiting[peer] = number  # `flush` retries after every relevant change
-                return
-            if self._is_new:
-                send_told(self._kernel, peer, number, 0)
-                return
-            if not is_counted:
-                status = quorum_wire.VoterStatus.UNCOUNTED
-            elif configuration_id == self._complete_under_id:
-                status = quorum_wire.VoterStatus.WHOLE
-            parts = send_promises(self._kernel, self._promises, peer, number)
-        send_told(self._kernel, peer, number, parts + send_marks(self._kernel, peer, number), status)
+        configuration_id = quorum_wire.configuration_id_of(number)
+        if configuration_id is None:
+            send_told(self._kernel, peer, number, send_marks(self._kernel, peer, number))
+            return
+        self.follow()
+        is_counted = self._has_history or (configuration_id == self.handoff_id and not self._registrations.is_listed)
+        can_respond = is_counted or self._is_new or self._is_catching_up
+        if configuration_id != self._registrations.configuration_id or not can_respond:
+            self._waiting[peer] = number  # `flush` retries after every relevant change
+        elif self._is_new:
+            send_told(self._kernel, peer, number, 0)
+        elif not is_counted:
+            self._responses.send(peer, number, quorum_wire.VoterStatus.UNCOUNTED)
+        elif configuration_id == self._complete_under_id:
+            self._responses.send(peer, number, quorum_wire.VoterStatus.WHOLE)
+        else:
+            self._responses.send(peer, number, quorum_wire.VoterStatus.COUNTED)

@@ -1,5 +1,7 @@
 """How a new voter gets the other voters' promises."""
 
+from unittest import mock
+
 import pytest
 
 from crdtmesh.crdts.core.codec import Writer
@@ -7,9 +9,12 @@ from crdtmesh.crdts.core.dots import ReplicaTable
 from crdtmesh.crdts.errors import CodecError
 from crdtmesh.replication.agreement.ballots import COUNTER_MAX, Ballot
 from crdtmesh.replication.fields import body_of
-from crdtmesh.replication.messages import decode
+from crdtmesh.replication.messages import Kind, decode
+from crdtmesh.replication.pacing import Pacer
+from crdtmesh.replication.quorum.catch_up_responses import PromiseResponses
 from crdtmesh.replication.quorum.catch_up_targets import CatchUpTargets
-from crdtmesh.replication.quorum.messages import INHERIT, PROMISES_PER_MESSAGE_MAX, PromiseTransfer
+from crdtmesh.replication.quorum.messages import INHERIT, PROMISES_PER_MESSAGE_MAX, PromiseTransfer, VoterStatus
+from gossip.timers import Timers
 
 HASH = bytes(range(16))
 BALLOT = Ballot(7, bytes(16)).encode()
@@ -56,3 +61,21 @@ def test_request_is_repeated_at_once_if_a_large_response_ends_without_a_part():
     targets.add_part(PromiseTransfer(5, 0, FULL))
     targets.end(2)
     assert targets.take_repeat()
+
+
+@pytest.mark.stand_in
+def test_large_response_is_sent_in_steps_and_not_again_while_it_is_in_flight():
+    kernel = mock.Mock(now_ns=0, pacer=Pacer(256, Timers(), set()))
+    kernel.systems.names = []
+    responses = PromiseResponses(kernel, mock.Mock(all=lambda: [*FULL, *FULL, (HASH, BALLOT)]))
+
+    def step():
+        responses.send("new", 5, VoterStatus.COUNTED)
+        kinds = [kind for (_, kind, _), _ in kernel.send_body.call_args_list]
+        kernel.send_body.reset_mock()
+        kernel.pacer.flush(kernel.now_ns)
+        return kinds
+
+    assert [[Kind.INHERIT], [Kind.INHERIT], [Kind.INHERIT, Kind.TOLD], []] == [step() for _ in range(4)]
+    kernel.now_ns = 10_000_000_000
+    assert [Kind.INHERIT] == step()
