@@ -31,6 +31,11 @@ class CommitTickets:
         self._last = 0
         self._waiting: dict[Hashable, asyncio.Future[Answer]] = {}
 
+    @property
+    def are_awaited(self) -> bool:
+        """Whether any task waits for a result."""
+        return bool(self._waiting)
+
     def new(self) -> Ticket:
         """Returns a new ticket: an id to pass with a request to the replica, and then to `wait`."""
         self._last += 1

@@ -61,6 +61,9 @@ from crdtmesh.runtime.runtime import Runtime
 
 _LOG: Final = logging.getLogger(__name__)
 
+LINGER_NS_MAX: Final = 20_000_000
+"""How long a commit that nobody awaits may wait for a busy actor's next turns; see `runtime.turns.shared_commits`."""
+
 BATCHING_ABOVE: Final = 8
 BATCHING_DELAY_S: Final = 0.001
 """While more than `BATCHING_ABOVE` unary calls are in flight, the engine waits this long in order to batch its inputs.
@@ -142,6 +145,7 @@ class Engine:
         self._is_awake = self._is_closed = self._is_dispatching = False
         self._timer = DeadlineTimer(self._loop, self.wake)
         self._batching_timer: asyncio.TimerHandle | None = None
+        self._flushed_ns = 0
         self._sleep: SleepWatch | None = None
         self.single_calls = self.long_polls = 0
         self.ignores_replication = False
@@ -522,6 +526,9 @@ class Engine:
         runtime.tick(now_ns=now_ns, wall_ms=wall_ms)
         runtime.seal()
         self.watches.work(now_ns)
+        if (until_ns := runtime.commit_may_wait_until_ns()) and self._linger(until_ns, now_ns):
+            return
+        self._flushed_ns = now_ns
         outputs = replica.take_outgoing()
         persist = self._send_all(outputs) if outputs else None
         self._replica_events()
@@ -541,6 +548,17 @@ class Engine:
         has_sent = len(outputs) > 1 or any(outgoing)
         has_few_calls = runtime.call_count - self.long_polls <= FEW_CALLS_MAX
         self._end_work(persist, may_wait=not has_sent and has_few_calls)
+
+    def _linger(self, until_ns: int, now_ns: int) -> bool:
+        """Ends a pass without flushing the replica. Returns False if somebody waits for that, or it is overdue."""
+        until_ns = min(until_ns, self._flushed_ns + LINGER_NS_MAX)
+        if until_ns <= now_ns or self._flushed or self._tickets.are_awaited or self.replica.owes_peers:
+            return False
+        self._replica_events()
+        self.watches.deliver()
+        self._deliver(self.runtime.take_outgoing())
+        self._timer.arm_by(until_ns, now_ns=now_ns)
+        return True
 
     def _end_work(self, persist: Persist | None, *, may_wait: bool) -> None:
         is_awaited = self.replica.awaits_disk

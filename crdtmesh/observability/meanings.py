@@ -321,10 +321,6 @@ actor.turn_held
     A one-way turn has blocked its actor for a call's default timeout. Its durable work waits for this node to join.
   > Let the transfer finish, or start the source that `crdtmesh status` names.
 
-actor.ballots_contended
-    An update of a linearizable register or a lock timed out after another node had preempted its ballot.
-  > Send each key's requests through one node, or keep fewer in flight.
-
 actor.submission_skipped
     A retry of a stateless actor submitted a job again. The job runs under its first id, so a new id names no job.
   > Upgrade all nodes and the SDK to 1.0.0, or pass the same `job_id=` in each attempt. If you already do, nothing.

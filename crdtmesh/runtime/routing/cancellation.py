@@ -9,7 +9,6 @@ from typing import Final
 
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import ErrorCode, Outcome
-from crdtmesh.runtime.hazards import Hazard
 from crdtmesh.runtime.registry.kernel import Kernel, Need
 from crdtmesh.runtime.registry.phases import TurnKind, TurnPhase
 from crdtmesh.runtime.registry.records import Activation, Caller, Turn
@@ -69,9 +68,6 @@ class CallCancellation:
             if turn.is_cut_short:
                 self._end(turn, ErrorCode.HOST_LOST, open_streams.ENDED)
                 continue
-            if turn.kind is TurnKind.UPDATE and turn.activation is not None and turn.activation.claim.preemptions:
-                # One report for the system, because those of a thousand keys would displace all other warnings.
-                self._kernel.warn(Hazard.BALLOTS_CONTENDED, ActorAddress(turn.actor.system, "*"), "update")
             self._lifecycle.call_timed_out(turn, now_ns=now_ns)
             message = self._timeout_message(turn) + self._turns.advice.for_timeout(turn)
             self._end(turn, ErrorCode.TIMEOUT, message + self._absence_note(turn.actor))

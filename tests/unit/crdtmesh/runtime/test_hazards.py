@@ -9,7 +9,6 @@ from crdtmesh.runtime.registry.standing.rules import Join
 from crdtmesh.runtime.workflow import Broadcast, Workflow
 from tests.unit.crdtmesh.runtime.durable.test_durable_messages import SHOP, keeping
 from tests.unit.crdtmesh.runtime.mesh import ECHO, STOCK, STOCK_KEY, TYPE_URL, Node, definition, link_voters
-from tests.unit.crdtmesh.runtime.state.test_linearizable_registers import Seats
 
 
 def hazards(node):
@@ -35,27 +34,6 @@ def test_incomplete_node_warns_if_a_held_turn_outlasts_the_default_timeout(timeo
     for _ in range(14):
         node.advance(5_000)
     assert warnings == hazards(node)
-
-
-@pytest.mark.parametrize(
-    ("writers", "timeout_ms", "warnings"),
-    [("ab", 2_500, {Hazard.BALLOTS_CONTENDED}), ("ab", 30_000, set()), ("a", 1_000, set())],
-)
-def test_node_warns_only_if_a_preempted_update_times_out(writers, timeout_ms, warnings):
-    mesh = Seats()
-    mesh.take("c", "carl")
-    mesh.hold("ab", "ac", "ba", "bc", "ca", "cb")
-    for name in writers:
-        mesh.ask(name, "swap", name, timeout_ms=timeout_ms)
-    for _ in range(30):
-        in_flight, mesh.late = mesh.late, {way: [] for way in mesh.late}
-        mesh.advance(400)
-        for (sender, receiver), payloads in in_flight.items():
-            node = mesh.nodes[receiver]
-            for payload in payloads:
-                node.replica.receive(payload, sender, now_ns=node.now_ns, wall_ms=node.wall_ms)
-        mesh.deliver()
-    assert warnings == {hazard for node in mesh.nodes.values() for hazard in hazards(node)}
 
 
 @pytest.mark.parametrize(("is_linked", "warnings"), [(False, [Hazard.LEVEL_UNKNOWN]), (True, [])])
