@@ -5,8 +5,10 @@ from crdtmesh.runtime.announcements import announcement, entry_key
 from crdtmesh.runtime.turns import site_receipts
 from crdtmesh.sdk import System
 from crdtmesh.sdk.client.releases import release_pages
+from crdtmesh.sdk.errors import CallError, error_for
 from crdtmesh.sdk.host.host_session import registration
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, cluster_pb2, kept_calls_pb2
+from tests.applications.machines import outcome
 from tests.kinds.behind.actors import SHOP, Counts, system
 from tests.kinds.behind.cell import Cell
 from tests.kinds.behind.duties import Projection
@@ -70,5 +72,12 @@ class SearchForNewlyStrandedStock(Cell):
         await client.state.update(SHOP, self.name, "BoundedCounter", operations)
 
     async def act(self, client):
-        response = await client.unary("Cluster.Reclaim", cluster_pb2.ReclaimRequest(dry_run=True), None)
+        response = await outcome(client.unary("Cluster.Reclaim", cluster_pb2.ReclaimRequest(dry_run=True), None))
+        # It reads all data from a majority, which can time out on these links. It reports that as an invalid request.
+        if "too few respond" in str(response):
+            raise error_for("timeout", str(response), response.outcome)
+        if isinstance(response, CallError):
+            raise response
+        if response.awaited:  # it says that it cannot decide without these members
+            raise error_for("timeout", str(response.awaited), "not_applied")
         return self.name in [each.key for each in response.counters]

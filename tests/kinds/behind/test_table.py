@@ -24,6 +24,7 @@ LIMITS = {
     entries.RepeatedUpdate: "for CRDT state, a retry must use the same node",
     ("only voter", operators.CheckOfARelease): "the catch-up outlasts the patience of a node with a majority",
     ("only voter", operators.SearchForNewlyStrandedStock): "likewise",
+    ("healed", duties.TimerOfALocalActor): "the timer ran offline, where a node decides from its copy",
     ("two voters", work.JobForAPausedQueue): "a job that needs no other voter starts at once",
 }
 
