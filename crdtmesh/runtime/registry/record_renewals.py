@@ -24,18 +24,17 @@ class RecordRenewals:
         self._instances: Final = instances
         # For each instance, until when a link may come. After that, the spawn counts as one at an offline node.
         self._deferred: dict[ActorAddress, int] = {}
-        instances.request_renewal = self._request
         kernel.standing.link_listeners.append(self._peer_up)
 
-    def _request(self, instance: ActorAddress) -> bool:
-        """Returns whether a record is to be renewed now. Defers the renewal if this node has no link yet."""
+    def before_spawn(self, instance: ActorAddress) -> None:
+        """Renews a known record if that is needed, now or at the first link. Raises like `Instances.renew`."""
         kernel = self._kernel
-        if not kernel.standing.may_lack_deletions:
-            return False
+        if not (kernel.standing.may_lack_deletions and self._instances.is_recorded(instance)):
+            return
         if kernel.replica.lease.linked_peers() or kernel.standing.join.missing:
-            return True
-        self._deferred[instance] = kernel.now_ns + _DEFERRAL_NS
-        return False
+            self._instances.renew(instance, wall_ms=kernel.wall_ms)
+        else:
+            self._deferred[instance] = kernel.now_ns + _DEFERRAL_NS
 
     def _peer_up(self) -> None:
         """Renews the deferred records, before the new link can bring their removal."""
