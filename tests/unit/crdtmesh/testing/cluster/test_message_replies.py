@@ -6,6 +6,7 @@ from unittest import mock
 import pytest
 
 from crdtmesh.runtime.durable.completions import Completions
+from crdtmesh.runtime.turns import piped_results
 from crdtmesh.sdk import Context, PNCounter, Retry, System, action, listens
 from crdtmesh.testing import SimulatedCluster, simulated
 
@@ -91,3 +92,16 @@ def test_retried_dead_letter_replies_if_it_succeeds(pause: str, outcome: Any, re
         assert replies == await client.invoke("shop", "checkout", "replies")
 
     run()
+
+
+@pytest.mark.slow
+def test_large_result_is_not_replaced_by_that_of_a_preempted_attempt(monkeypatch: pytest.MonkeyPatch) -> None:
+    store_reply = piped_results.PipedResults.store_reply
+
+    def store_both(results, turn, result):
+        store_reply(results, turn, result)
+        with mock.patch.object(piped_results, "next_stamp", return_value=b"a lower ballot"):
+            store_reply(results, turn, result._replace(payload=result.payload.replace(b"r", b"x")))
+
+    monkeypatch.setattr(piped_results.PipedResults, "store_reply", store_both)
+    check_reply_after_crash(dict, "r" * 300, "1h")
