@@ -25,6 +25,9 @@ DEADLINE_PREFIX: Final = "deadline\x1f"
 SCHEDULE_PREFIX: Final = "schedule\x1f"
 """Prefix of the keys in `MESH_SYSTEM` that hold the durable calls which belong to no actor's state."""
 
+IGNORED_FIELDS_PREFIX: Final = "ignored fields\x1f"
+"""Prefix of the keys in `MESH_SYSTEM` that list the fields without which an action's queued work may run."""
+
 ALIASES_KEY: Final = "aliases"
 """The key in `MESH_SYSTEM` of the map from new names to stored names; see `runtime.registry.aliases`."""
 

@@ -64,6 +64,9 @@ func (t *Turn) identify(next *call, argument any, isCommand bool) (ended func(er
 func (t *Turn) describe(next *call, id callID, isCommand bool) {
 	next.metadata[operationMetadata] = id.id
 	next.metadata[nestedMetadata] = strings.Join([]string{id.id, id.earlierID, id.retryPosition, digit(isCommand), digit(t.isOfJob())}, ",")
+	if id.retryPosition != "0" && len(t.ignored.dropped) > 0 {
+		next.metadata[nestedMetadata] += ",0,1" // strict
+	}
 }
 
 // idInDoubt returns the ID with which a request must be retried, if it has one.
@@ -114,11 +117,12 @@ func (t *Turn) nextID(next *call, argument any, name string) callID {
 	if hasScope || name != "" {
 		same := digest(family, "name", name)
 		if name == "" {
-			same = digest(family, fingerprint(argument, next.typeURL, next.payload))
+			same = digest(family, fingerprint(argument, next.typeURL, t.ignored.putBack(next.typeURL, next.payload)))
 		}
 		earlierID = id
 		id = family[:familyChars] + digest(same, t.countCall(same))[familyChars:]
-		if name == "" && t.Attempt() > 1 {
+		// Work that lacks a field may have begun on the other release, and a restart may have reset its attempts.
+		if name == "" && (t.Attempt() > 1 || len(t.ignored.dropped) > 0) {
 			retryPosition = position
 		}
 	}

@@ -17,7 +17,8 @@ func (t *Turn) nameJob(target actorName, action string) string {
 		instance = target.name
 	}
 	action = t.turns.aliases.name(target.system, declared, action)
-	parts := []string{t.jobSeed, strconv.Itoa(position), target.system, declared, instance, action, string(request.GetValue().GetValue())}
+	payload := t.ignored.putBack(request.GetValue().GetTypeUrl(), request.GetValue().GetValue())
+	parts := []string{t.jobSeed, strconv.Itoa(position), target.system, declared, instance, action, string(payload)}
 	hash := sha256.Sum256([]byte(strings.Join(parts, "\x1f")))
 	born, _, _ := strings.Cut(t.jobSeed, "-")
 	id := fmt.Sprintf("%s-j%03x%x", born, min(position, 0xfff), hash[:12])

@@ -231,19 +231,3 @@ func warnOfGuess(old, next *record) {
 			"that only another release declares; give it an id field", old.kind))
 	}
 }
-
-// refuseUnknown returns an error if a field was dropped when value was decoded from a payload.
-func refuseUnknown(typeURL string, payload []byte, value any) error {
-	sent, _ := unwrap(payload)
-	if !isJSON(typeURL) || !json.Valid(sent) {
-		return nil
-	}
-	written, err := marshalJSON(value)
-	if err != nil {
-		return nil // a type that can only be read decides for itself
-	}
-	if path := recordsIn(value, written, parseJSON(sent, 0)).firstUnknown(); path != "" {
-		return fmt.Errorf("it has no field %.200q", path)
-	}
-	return nil
-}

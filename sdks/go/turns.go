@@ -295,6 +295,7 @@ func (t *turns) start(batch *wire.TurnBatch, i int, extra *wire.TurnExtra) error
 		turns: t, number: next.turn, jobSeed: extra.GetJobSeed(),
 	}}
 	next.isQueued = extra.GetIsQueued()
+	next.context.ignored.names = extra.GetIgnoredFields()
 	next.afterTurn = extra.GetAfterTurn()
 	next.context.shutdown = t.shutdown.closed
 	if extra.GetMetadata()[jobMetadata] != "" && cell.definition != nil && !cell.definition.declared.GetSettings().GetStateful() {

@@ -8,7 +8,9 @@ import asyncio
 import contextlib
 from collections import Counter
 
+from crdtmesh.common.entry_keys import IGNORED_FIELDS_PREFIX, MESH_SYSTEM
 from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.announcements import announcement, entry_key
 from crdtmesh.runtime.turns import site_receipts
 from crdtmesh.sdk import PNCounter, Retry, System, action, follows, listens, timer
@@ -304,6 +306,16 @@ async def drop_work(mesh, name):
 async def pause(mesh, name):
     yield lambda client: client.pause_calls(SHOP, name)
     yield await is_paused(mesh, name)
+
+
+@writes("Actors.IgnoreField")
+async def ignore_field(mesh, name):
+    names = f"{SHOP}\x1f{name}\x1fcharge"
+    declared = EntryKey(MESH_SYSTEM, f"declared fields\x1f{names}", "GSet")  # by a release that was rolled back
+    mesh.replica.update(declared, [Operation("add", ("tip",))], ticket=None, wall_ms=0)
+    request = kept_calls_pb2.IgnoreFieldRequest(system=SHOP, actor=name, action="charge", field="tip")
+    yield lambda client: client.unary("Actors.IgnoreField", request, None)
+    yield await mesh.client.state.get(MESH_SYSTEM, IGNORED_FIELDS_PREFIX + names)
 
 
 @writes("Actors.ResumeCalls")

@@ -84,6 +84,7 @@ class Answers:
         is_invalid_argument: bool = False,
         is_outcome_unknown: bool = False,
         grpc_status: str = "",
+        unknown_field: str = "",
     ) -> None:
         """Queues the failure of a turn. `refusal` is the machine-readable reason if the handler raised `Refused`."""
         text = message if len(message) <= _MESSAGE_CHARS_MAX else message[: _MESSAGE_CHARS_MAX - 1] + "…"
@@ -100,6 +101,7 @@ class Answers:
                 is_invalid_argument=is_invalid_argument,
                 is_outcome_unknown=is_outcome_unknown,
                 grpc_status=grpc_status,
+                unknown_field=unknown_field if unknown_field.isprintable() else "",
             )
         )
 

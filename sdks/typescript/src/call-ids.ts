@@ -32,12 +32,16 @@ export class CallIds {
    */
   readonly #inDoubt = new Map<string, Strings[]>()
 
-  /** @param aliases The stored names of renamed actors and actions; see `TurnBatch.aliases`. */
+  /**
+   * @param aliases The stored names of renamed actors and actions; see `TurnBatch.aliases`.
+   * @param isStrict The turn lacks a field, so an earlier attempt may have made its calls with other arguments.
+   */
   constructor(
     self: ActorName,
     { operationId, attempt, metadata }: { operationId: string; attempt: number; metadata: Strings },
     repeatsCalls: boolean,
     private readonly aliases: Strings,
+    private readonly isStrict = false,
   ) {
     const { system, name, parent } = this.#stored(self)
     // Without an operation id no later attempt can be recognized, so the ids are random.
@@ -47,7 +51,7 @@ export class CallIds {
     this.#scope = metadata['crdtmesh.scope']
     const [ownId, , , , isOfJob] = metadata['crdtmesh.nested']?.split(',') ?? []
     this.#isOfJob = Boolean(this.#scope) || (ownId === operationId && isOfJob === '1')
-    this.#isRetry = attempt > 1
+    this.#isRetry = attempt > 1 || isStrict // a restart may have reset the attempts
   }
 
   /** Makes one call. After the outcome `unknown`, equal named calls get the same id until one of them succeeds. */
@@ -96,7 +100,11 @@ export class CallIds {
   }
 
   #metadata(id: string, earlierId: string, position: number): Strings {
-    return { 'crdtmesh.operation': id, 'crdtmesh.nested': `${id},${earlierId},${position},0,${Number(this.#isOfJob)}` }
+    const strict = this.isStrict && position ? ',0,1' : ''
+    return {
+      'crdtmesh.operation': id,
+      'crdtmesh.nested': `${id},${earlierId},${position},0,${Number(this.#isOfJob)}${strict}`,
+    }
   }
 
   #stored({ system, name, parent }: ActorName): ActorName {

@@ -1,5 +1,7 @@
 /** Reads from a JSON Schema which fields a value declares, and their defaults. Values are not validated. */
+
 import type { CodeNames } from './code-names.js'
+import type { Dropped } from './ignored-fields.js'
 import { isObject, type JsonObject, own } from './releases.js'
 
 /** A field name, map key or list index. */
@@ -188,13 +190,34 @@ export function addSchemaDefaults(value: unknown, shape: Shape): void {
   for (const [step, part] of partsOf(value)) addSchemaDefaults(part, shape.at(step, part))
 }
 
+/** Queued work has a field for which it must wait. */
+export class UnknownField extends Error {
+  constructor(readonly field: string) {
+    super(`its schema has no field ${JSON.stringify(field.slice(0, 64))}`)
+  }
+}
+
 /**
  * Throws if queued work has a field that its schema does not declare. A schema that was written for forms may be
  * incomplete, so the names in the actor's code count as declared, unless the schema forbids further fields.
+ * The `ignored` fields are removed instead, and returned.
  */
-export function refuseUnknown(value: unknown, shape: Shape, codeNames: CodeNames): void {
-  if (shape.isEmpty || typeof value !== 'object' || value instanceof Uint8Array) return
-  const unknown = shape.undeclared.find((name) => shape.isClosed || !codeNames.words.has(name))
-  if (unknown !== undefined) throw new Error(`its schema has no field ${JSON.stringify(unknown.slice(0, 64))}`)
-  for (const [step, part] of partsOf(value)) refuseUnknown(part, shape.at(step, part), codeNames)
+export function refuseUnknown(
+  value: unknown,
+  shape: Shape,
+  codeNames: CodeNames,
+  ignored: readonly string[] = [],
+): Dropped[] {
+  if (shape.isEmpty || typeof value !== 'object' || value instanceof Uint8Array) return []
+  const unknown = shape.undeclared.filter((name) => shape.isClosed || !codeNames.words.has(name))
+  const awaited = unknown.find((name) => !ignored.includes(name))
+  if (awaited !== undefined) throw new UnknownField(awaited)
+  const dropped = partsOf(value).flatMap(([step, part]) =>
+    refuseUnknown(part, shape.at(step, part), codeNames, ignored),
+  )
+  if (unknown.length && isObject(value)) {
+    dropped.push({ read: value, fields: Object.fromEntries(unknown.map((name) => [name, value[name]])) })
+    for (const name of unknown) delete value[name]
+  }
+  return dropped
 }

@@ -2,9 +2,11 @@
 
 import { create } from '@bufbuild/protobuf'
 import type { Hosted } from './actors.js'
+import { identityOf } from './as-given.js'
 import { checkDeletion } from './deletion.js'
 import { failureOf, type MeshError, needsNewerNode } from './errors.js'
 import { type ActorName, fullName } from './handles.js'
+import { putBack } from './ignored-fields.js'
 import { anyOf, invocation, type SendTerms } from './invocations.js'
 import { nameJob } from './job-ids.js'
 import { checkJobLimits, JOB_METADATA, type JobOptions, jobMetadata } from './jobs.js'
@@ -263,8 +265,9 @@ export class Turn {
       ...(template !== undefined && { template }),
       ...(at ? { at } : { delay }),
     })
-    if (this.#jobSeed && !options.id) return nameJob(this.#asked().effects, this.#jobSeed, this.host?.aliases ?? {})
-    return metadata[JOB_METADATA] ?? ''
+    if (!this.#jobSeed || options.id) return metadata[JOB_METADATA] ?? ''
+    const identify = (encoded: [string, Uint8Array]) => putBack(this, identityOf(argument, encoded))
+    return nameJob(this.#asked().effects, this.#jobSeed, this.host?.aliases ?? {}, identify)
   }
 
   /**

@@ -172,6 +172,7 @@ export class Turns {
       context,
       progress,
       isQueued: extra?.isQueued ?? false,
+      ignoredFields: extra?.ignoredFields,
       afterTurn: extra?.afterTurn,
       isCancelled: this.#inbox.isCancelled(turn),
       deadline,

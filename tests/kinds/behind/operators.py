@@ -1,6 +1,8 @@
 """Rows for releases and for the commands of operators."""
 
+from crdtmesh.common.entry_keys import IGNORED_FIELDS_PREFIX, MESH_SYSTEM
 from crdtmesh.crdts import Operation
+from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.announcements import announcement, entry_key
 from crdtmesh.runtime.turns import site_receipts
 from crdtmesh.sdk import System
@@ -52,6 +54,22 @@ class ForgettingASiteAgain(Cell):
 
     async def after(self, client):
         return site_receipts._generations(self.story.office_replica)[site_receipts.short_hash(self.name)]
+
+
+class UndoingANewlyIgnoredField(Cell):
+    @property
+    def key(self):
+        return EntryKey(MESH_SYSTEM, f"{IGNORED_FIELDS_PREFIX}{SHOP}\x1f{self.name}\x1fpay", "ORSet")
+
+    async def missed(self, client):
+        self.story.office_replica.update(self.key, [Operation("add", ("tip",))], ticket=None, wall_ms=0)
+
+    async def act(self, client):
+        request = kept_calls_pb2.IgnoreFieldRequest(system=SHOP, actor=self.name, action="pay", field="tip", undo=True)
+        await client.unary("Actors.IgnoreField", request, None)
+
+    async def after(self, client):
+        return self.story.office_replica.read(self.key) is None
 
 
 class RemovalOfANewMember(Cell):

@@ -29,6 +29,7 @@ METHODS = {
     "Actors.DropWork": work.DropByASelector,
     "Actors.ForgetSite": operators.ForgettingASiteAgain,
     "Actors.History": entries.History,
+    "Actors.IgnoreField": operators.UndoingANewlyIgnoredField,
     "Actors.Invoke": work.ReplacementOfANewCall,
     "Actors.InvokeStream": instances.CallOfALocalActor,
     "Actors.Job": work.ResultOfANewJob,

@@ -34,5 +34,5 @@ async def test_upcasters_of_a_new_release_on_another_node_are_used_after_the_loc
     monkeypatch.setattr(projections, "_batches", batches)
     engine, pending = Mock(runtime=a.runtime), Mock(invoke=AsyncMock(return_value=("", b"")))
     await history._upcast(engine, pending, ECHO, page, 1_000)
-    await projections._require_working_upcasters(engine, pending, ECHO, ())
+    await projections._require_readable_events(engine, pending, ECHO, ())
     assert [UPCAST_ACTION, CHECK_EVENTS_ACTION] == [call.args[1] for call in pending.invoke.call_args_list]
