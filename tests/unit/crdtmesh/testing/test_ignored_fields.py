@@ -7,6 +7,8 @@ import pytest
 from pydantic import create_model
 
 from crdtmesh.sdk import CallError, PNCounter, System, action, follows
+from crdtmesh.sdk.actors.checks import Mismatch, check_for
+from crdtmesh.sdk.actors.other_fields import OtherFields
 from crdtmesh.testing import simulated
 from crdtmesh.wire.gen.crdtmesh.v1.actors_pb2 import RebuildRequest
 from crdtmesh.wire.gen.crdtmesh.v1.kept_calls_pb2 import IgnoreFieldRequest
@@ -146,3 +148,10 @@ async def test_projection_continues_at_once_and_is_rebuilt_only_while_the_field_
     with pytest.raises(CallError, match="unchanged"):
         await rebuild()
     assert {"cents": 5} == await cluster.client().invoke("shop", "books", "get")
+
+
+def test_field_of_another_release_is_named_although_the_error_of_a_union_omits_it():
+    others, check = OtherFields(["late"]), check_for(KINDS["dataclass"]({"cents": int}) | Refund)
+    with pytest.raises(Mismatch) as refused:
+        others.read(check, {"cents": 10**200, "late": True})
+    assert "late" == others.blamed(refused.value)
