@@ -5,7 +5,7 @@ import pytest
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.errors import Outcome
-from crdtmesh.runtime.hazards import Hazard, HazardMet
+from crdtmesh.runtime.hazards import HazardMet
 from crdtmesh.runtime.state.linearizable_registers import current
 from crdtmesh.runtime.state.opaque_state import OpaqueState, to_plain
 from crdtmesh.sdk import EntryUpdate, System, action
