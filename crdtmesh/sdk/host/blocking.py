@@ -1,8 +1,8 @@
 """The watchdog that ends a host whose event loop is blocked, and prints the stack of every thread.
 
-While no job runs, `faulthandler` keeps the time, because it works even if the blocking handler holds the GIL. A job may
-hold the GIL for as long as it likes, in one call of a C library. While a job runs, a Python thread therefore keeps the
-time instead, and counts only the time in which it could run itself.
+While turns run, `faulthandler` keeps the time, because it works even if the blocking handler holds the GIL. Otherwise a
+Python thread does, which counts only the time in which it could run itself. That spares an idle host whose machine was
+paused, and a job that holds the GIL for as long as it likes, in one call of a C library.
 """
 
 from __future__ import annotations
@@ -13,9 +13,10 @@ import os
 import sys
 import threading
 import traceback
-from typing import Final, NoReturn
+from collections.abc import Hashable
+from typing import Final, NoReturn, Protocol
 
-_CHECKS: Final = 20
+_CHECKS: Final = 60
 """How often the loop is checked within one time limit. The host ends after this many missed checks in a row.
 
 A call that holds the GIL also stops the checking thread, so it counts as one missed check however long it takes.
@@ -23,6 +24,16 @@ A call that holds the GIL also stops the checking thread, so it counts as one mi
 
 # The modules in which a thread waits at a breakpoint: `bdb` for pdb, ipdb and PuDB, `pydevd` for PyCharm and VS Code.
 _DEBUGGERS: Final = frozenset({"bdb.py", "pdb.py", "pydevd.py"})
+
+
+class TurnWatch(Protocol):
+    """A watchdog that needs to know which turns have started."""
+
+    def turn_starts(self, turn: Hashable, timeout_s: float | None) -> None:
+        """Records a turn before its handler runs. `timeout_s` is None if it may take any time."""
+
+    def turn_ended(self, turn: Hashable) -> None:
+        """Forgets a turn."""
 
 
 class BlockingWatch:
@@ -40,6 +51,8 @@ class BlockingWatch:
         self._missed = 0
         self._is_armed = False
         self._has_jobs = False
+        self._is_idle = True
+        self._turns: set[Hashable] = set()
 
     async def run(self) -> None:
         """Watches until it is cancelled."""
@@ -50,19 +63,38 @@ class BlockingWatch:
         try:
             while True:
                 self._missed = 0
-                if not self._has_jobs:
-                    self._is_armed = True
-                    faulthandler.dump_traceback_later(self._limit_s, exit=True)
+                self._is_idle = not self._turns
+                if self._is_idle:
+                    self._disarm()
+                else:
+                    self._arm()
                 await asyncio.sleep(self._limit_s / _CHECKS)
         finally:
             stopped.set()
             faulthandler.cancel_dump_traceback_later()
+
+    def turn_starts(self, turn: Hashable, timeout_s: float | None) -> None:
+        """Records a turn before its handler runs. The limit applies whatever its timeout is."""
+        del timeout_s
+        self._turns.add(turn)
+        if self._is_idle:
+            self._is_idle = False
+            self._arm()
+
+    def turn_ended(self, turn: Hashable) -> None:
+        """Forgets a turn."""
+        self._turns.discard(turn)
 
     def jobs_changed(self, count: int) -> None:
         """Records the number of running job handlers. Call it before a handler starts."""
         self._has_jobs = count > 0
         if self._has_jobs:
             self._disarm()
+
+    def _arm(self) -> None:
+        if not self._has_jobs:
+            self._is_armed = True
+            faulthandler.dump_traceback_later(self._limit_s, exit=True)
 
     def _disarm(self) -> None:
         if self._is_armed:

@@ -3,7 +3,8 @@
 Unlike `blocking`, which enforces a limit that was chosen, it must not fail a call that would still succeed. It
 therefore also waits for the deadlines of all started turns. A job counts as a turn without a deadline.
 
-A thread keeps the time. `faulthandler` is its backup, for a handler that holds the GIL.
+A thread keeps the time. `faulthandler` is its backup, for a handler that holds the GIL. The backup is off while no turn
+runs, because it also counts the time for which the machine is paused.
 """
 
 from __future__ import annotations
@@ -35,6 +36,7 @@ class DeadlineWatch:
         # The deadline of each started turn, by `time.monotonic`.
         self._deadlines_s: dict[Hashable, float] = {}
         self._backup_s = math.inf
+        self._is_idle = True
         self._backup_lock = threading.Lock()
 
     @contextlib.contextmanager
@@ -58,8 +60,8 @@ class DeadlineWatch:
         deadline_s = math.inf if timeout_s is None else time.monotonic() + timeout_s
         self._deadlines_s[turn] = deadline_s
         with self._backup_lock:
-            is_later = deadline_s > self._backup_s
-        if is_later:
+            needs_reset = self._is_idle or deadline_s > self._backup_s
+        if needs_reset:
             self._reset_backup()
 
     def turn_ended(self, turn: Hashable) -> None:
@@ -86,8 +88,10 @@ class DeadlineWatch:
     def _reset_backup(self, earliest_s: float = 0.0) -> None:
         with self._backup_lock:
             now_s = time.monotonic()
+            self._is_idle = not self._deadlines_s
+            latest_s = math.inf if self._is_idle else self._latest_deadline_s()
             # The slack saves a reset for each further turn with the same timeout.
-            self._backup_s = max(earliest_s, now_s + self._limit_s, self._latest_deadline_s()) + 2 * self._period_s
+            self._backup_s = max(earliest_s, now_s + self._limit_s, latest_s) + 2 * self._period_s
             if self._backup_s == math.inf:
                 faulthandler.cancel_dump_traceback_later()
             else:

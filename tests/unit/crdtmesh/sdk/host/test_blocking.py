@@ -1,7 +1,9 @@
-"""The watchdog of a host's event loop, beside a debugger."""
+"""The watchdog of a host's event loop, beside a debugger and on a paused machine."""
 
+import signal
 import subprocess
 import sys
+import time
 
 import pytest
 
@@ -27,3 +29,45 @@ def test_watchdog_waits_for_a_debugger_and_ends_a_handler_that_blocks_afterwards
     assert "continued" in done.stdout
     assert "The event loop is blocked" in done.stderr
     assert 1 == done.returncode
+
+
+IDLE_PROGRAM = """
+import asyncio, ctypes
+from crdtmesh.sdk.host.blocking import BlockingWatch
+from crdtmesh.sdk.host.deadline_watch import DeadlineWatch
+
+async def serve(watch):
+    watch.turn_starts("first", 0.1)
+    watch.turn_ended("first")
+    await asyncio.sleep(0.3)
+    print("idle", flush=True)
+    await asyncio.to_thread(input)
+    print("continued", flush=True)
+    watch.turn_starts("second", 0.1)
+    ctypes.PyDLL(None).sleep(100)  # holds the GIL
+
+async def blocking():
+    watch = BlockingWatch(1)
+    await asyncio.gather(watch.run(), serve(watch))
+
+async def deadline():
+    watch = DeadlineWatch(1)
+    with watch.watching():
+        await serve(watch)
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("watch", ["blocking", "deadline"])
+def test_idle_host_survives_a_pause_and_is_still_watched(watch):
+    command = [sys.executable, "-c", f"{IDLE_PROGRAM}\nasyncio.run({watch}())"]
+    pipe = subprocess.PIPE
+    with subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=pipe, text=True) as host:
+        assert "idle\n" == host.stdout.readline()
+        host.send_signal(signal.SIGSTOP)
+        time.sleep(1.5)
+        host.send_signal(signal.SIGCONT)
+        output, errors = host.communicate("\n", timeout=60)
+    assert "continued\n" == output
+    assert "Timeout" in errors
+    assert 1 == host.returncode

@@ -23,6 +23,7 @@ if TYPE_CHECKING:
 
 MODULE = """
 import asyncio
+import ctypes
 import os
 import time
 from crdtmesh.sdk import Context, System, action
@@ -44,6 +45,10 @@ class A:
     @action
     def block(self, ctx: Context) -> None:
         time.sleep(60)
+
+    @action
+    def hold_gil(self, ctx: Context) -> None:
+        ctypes.PyDLL(None).sleep(60)
 """
 
 
@@ -164,16 +169,17 @@ def test_help_names_every_option() -> None:
 
 
 @pytest.mark.slow
-async def test_handler_that_blocks_for_too_long_is_shown_and_ends_the_process(node: Node, tmp_path: Path) -> None:
+@pytest.mark.parametrize("name", ["block", "hold_gil"])
+async def test_handler_that_blocks_for_too_long_is_shown_and_ends_the_process(node, tmp_path, name) -> None:
     process = await start(tmp_path, "--endpoint", node.address, "--blocked-timeout", "3")
     stream, _ = await node.accept_host()
-    who = [pb.Binding(handle=1, actor=actor_pb2.ActorId(system="s", name="a")), pb.Binding(handle=1, action="block")]
+    who = [pb.Binding(handle=1, actor=actor_pb2.ActorId(system="s", name="a")), pb.Binding(handle=1, action=name)]
     await stream.send(pb.TurnBatch(bindings=who, turn=[1], actor=[1], action=[1]))
     assert await stream.next() is None
     stream.close()
     _, errors = await process.communicate()
     assert 1 == process.returncode
-    assert b"in block" in errors
+    assert f"in {name}".encode() in errors
 
 
 def test_host_with_rejected_credentials_names_the_cause_without_a_traceback(tmp_path, monkeypatch, capsys) -> None:
