@@ -13,6 +13,8 @@ export const TIME_MS_MIN = 10 ** 11
 export const EXISTING = { 'crdtmesh.existing': 'true' }
 
 export interface SendTerms {
+  /** Makes the call durable without delaying it; the same as `delay: 0`. */
+  keep?: boolean
   /** In seconds from now. The call is then durable, and is made by the node that has the actor at that time. */
   delay?: number
   /** When to make the call, instead of a delay. */
@@ -32,15 +34,16 @@ export function invocation(
   actor: ActorName,
   action: string,
   argument: unknown,
-  { delay, at, callId, existing, metadata = {} }: SendTerms,
+  { keep, delay, at, callId, existing, metadata = {} }: SendTerms,
 ): InvocationRequest {
+  const isDurable = keep || callId !== undefined
   return create(InvocationRequestSchema, {
     system: { name: actor.system },
     actor: { id: actor },
     actionName: action,
     payload: anyOf(argument),
     metadata: { ...metadata, ...(existing && EXISTING), ...(callId !== undefined && { 'crdtmesh.call-id': callId }) },
-    scheduledTo: BigInt(Math.max(scheduledMs(at, delay), callId === undefined ? 0 : 1)),
+    scheduledTo: BigInt(Math.max(scheduledMs(at, delay), isDurable ? 1 : 0)),
     async: true,
   })
 }

@@ -27,7 +27,7 @@ const DURATION_DAYS_MAX = 3_660
 const PRIORITY_MAX = 1_000_000
 const PRINTABLE_ID = new RegExp(`^[\\p{L}\\p{M}\\p{N}\\p{P}\\p{S} ]{1,${ID_CHARS_MAX}}$`, 'u')
 
-export interface JobOptions extends SendTerms {
+export interface JobOptions extends Omit<SendTerms, 'keep'> {
   /** Identifies the job in the mesh. Submitting the same id again refers to the same job. */
   id?: string
   /** An integer, 0 if not set. Among the waiting jobs of one action at one node, a higher priority starts first. */

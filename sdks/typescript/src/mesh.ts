@@ -195,9 +195,9 @@ export class Mesh implements Transport {
   }
 
   /**
-   * Makes a one-way call, and resolves when the call is in the actor's mailbox. With `delay` or `at`, the call is
-   * durable, and this resolves when it is on disk. The node that has the actor at the due time makes the call, and it
-   * is retried if that node fails.
+   * Makes a one-way call, and resolves when the call is in the actor's mailbox. With `keep`, `delay` or `at`, the call
+   * is durable, and this resolves when it is on disk. The node that has the actor at the due time makes the call, and
+   * it is retried if that node fails.
    */
   async send(path: string, action: string, argument?: unknown, options: SendOptions = {}): Promise<void> {
     return asClientCall(actorAt(path, options), action, argument, options, (own) =>

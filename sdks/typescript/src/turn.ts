@@ -225,8 +225,8 @@ export class Turn {
   /**
    * Requests a one-way call, which starts after this turn is committed.
    *
-   * @param options With `delay` or `at`, the call is durable and survives restarts and node failures. `system` names
-   * the target's system, if it is not this actor's.
+   * @param options With `keep`, `delay` or `at`, the call is durable and survives restarts and node failures. `system`
+   * names the target's system, if it is not this actor's.
    */
   effect(actor: string, action: string, argument?: unknown, options: SendTerms & { system?: string } = {}): void {
     const target = { ...this.#target(actor, action, options.template), system: options.system || this.self.system }

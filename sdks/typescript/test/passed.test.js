@@ -73,3 +73,14 @@ test('the routes of jobs obey the limit of their action', async () => {
   while (steps.length < 4) await next()
   assert.deepEqual(steps, ['begin', 'end', 'begin', 'end'])
 })
+
+test('keep makes an effect durable, and leaves its delay alone', () => {
+  const turn = new Turn(self, {})
+  for (const options of [{}, { keep: false }, { keep: true }, { delay: 0 }, { keep: true, delay: 2 }]) {
+    turn.effect('ledger', 'book', 1, options)
+  }
+  assert.deepEqual(
+    turn.workflow.effects.map(({ request }) => request.scheduledTo),
+    [0n, 0n, 1n, 1n, 2000n],
+  )
+})
