@@ -147,12 +147,15 @@ async def test_readers_of_an_earlier_release_refuse_a_migrated_state():
                 carts["a"]
 
 
-async def test_removed_nested_field_fails_the_check_until_it_is_dropped():
+async def test_unknown_field_of_a_list_item_warns_until_it_is_dropped():
     async with deployment(release(OldCart)) as mesh:
         await mesh.put("a", lines=[{"sku": "tea", "note": "n", "gift": True}])
         (finding,) = (await mesh.check(release(Cart))).findings
-        assert finding.is_unsafe
-        assert "crdtmesh actors migrate shop/cart --drop lines.note --drop lines.gift" in finding.message
+        assert "blocking_fields" == finding.problem
+        assert "lines.note, lines.gift" in finding.message
+        # The check cannot tell a removal from a rollback, after which a drop would erase the newer release's values.
+        assert not finding.is_unsafe
+        assert "--drop" not in finding.message
         await mesh.deploy(release(Cart))
         with pytest.raises(MigrationRefused, match="still declares"):
             await mesh.migrate(drop=["lines.sku"])
