@@ -79,7 +79,7 @@ console.log(JSON.stringify(JSON.parse(process.argv[2]!).map(read)))
 def check_schemas(project):
     protos = project / "shop-protos"
     (protos / "sub").mkdir(parents=True)
-    (protos / "shop.proto").write_text(SHOP)
+    (protos / "shop.PROTO").write_text(SHOP)  # as some Windows tools save it
     (protos / "sub/meter.proto").write_text(METER)
     run("crdtmesh", "classes", protos.name, "--ts_out=src/shop", "--ts_schemas", folder=project)
     (project / "src/shop/read.ts").write_text(PROGRAM)
