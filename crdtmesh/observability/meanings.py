@@ -248,7 +248,7 @@ voters.not_handed_over
 
 rights.stranded rights.not_handed_on
     The node stopped with [rights of bounded counters](reference/types/counter_bounded.md) that no peer accepted.
-  > Start the node again; it reclaims the rights.
+  > Start the node again, so that it reclaims the rights. If it is gone permanently, run `crdtmesh state reclaim`.
 
 rights.claimed_elsewhere rights.not_requested
     The node could not obtain the rights of an earlier run or of a peer.

@@ -45,14 +45,17 @@ RightsIn = Callable[[Replica, Sequence[EntryKey], Sequence[str]], Mapping[str, M
 """Finds the rights of the given runs in the given counters, as `held_in` and `reclaimable` do."""
 
 
-async def transfer_rights(engine: Engine, peers: Collection[str], *, wall_ms: int, will_return: bool = False) -> int:
+async def transfer_rights(
+    engine: Engine, peers: Collection[str], *, wall_ms: int, will_return: bool = False, votes: bool = True
+) -> int:
     """Transfers this node's bounded-counter rights to running peers. Returns the number of counters.
 
     Returns 0 if the transfer is not confirmed. Rights that were not transferred can be reclaimed after a restart.
 
     Args:
         engine: must be drained.
-        will_return: the node is a voter that can start again on this disk, so it may keep its rights.
+        will_return: the node can start again on this disk, and then reclaims the rights that it has kept.
+        votes: the node is a voter, so it may keep its rights although a peer would accept them.
     """
     own = engine.replica.replica_id.hex()
     rights = (await scan(engine.replica, held_in, list(all_counters(engine.replica)), [own])).get(own)
@@ -63,15 +66,16 @@ async def transfer_rights(engine: Engine, peers: Collection[str], *, wall_ms: in
             listed = engine.replica.voter_list().voters
             # The voters are asked, because gossip lags. Of two that stop at once, at least one finds the other silent.
             voters = await replica_ids_of(engine, [peer for peer in peers if peer in listed])
-            if will_return and _is_majority_off(engine, voters):
-                logs.event(_LOG, logging.INFO, "rights.kept", counters=len(rights))
-                return 0
-            if heirs := await _transfer_all(engine, peers, voters, list(rights), wall_ms):
+            must_keep = will_return and votes and _is_majority_off(engine, voters)
+            if not must_keep and (heirs := await _transfer_all(engine, peers, voters, list(rights), wall_ms)):
                 logs.event(_LOG, logging.INFO, "rights.handed_on", counters=len(rights), peer=",".join(heirs))
                 return len(rights)
     except (CommitLost, TimeoutError):
         pass  # a disk failure is logged elsewhere
-    logs.event(_LOG, logging.WARNING, "rights.stranded", counters=len(rights))
+    if will_return:  # no fault: when a whole cluster stops, its last nodes find no heir
+        logs.event(_LOG, logging.INFO, "rights.kept", counters=len(rights))
+    else:
+        logs.event(_LOG, logging.WARNING, "rights.stranded", counters=len(rights))
     return 0
 
 

@@ -102,6 +102,20 @@ async def test_a_peer_that_stops_as_well_is_no_heir() -> None:
     change(three["c"], KEY, "decrement", 10)
 
 
+@pytest.mark.parametrize("votes", [True, False])
+async def test_node_that_will_return_does_not_warn_if_its_peers_stop_too(caplog, votes) -> None:
+    three = engines("a", "b", "c")
+    change(three["a"], KEY, "increment", 10)
+    await three["b"].drain()
+    await three["c"].drain()
+    caplog.set_level("INFO")
+
+    assert 0 == await counter_rights.transfer_rights(three["a"], ["b"], wall_ms=1_000, will_return=True, votes=votes)
+
+    assert "rights.kept" in caplog.text
+    assert "rights.stranded" not in caplog.text
+
+
 async def test_rights_stay_where_they_are_without_an_heir(caplog: pytest.LogCaptureFixture) -> None:
     alone = engines("a")["a"]
     assert 0 == await counter_rights.transfer_rights(alone, [], wall_ms=1_000)
