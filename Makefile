@@ -6,7 +6,7 @@ STAMP := $(VENV)/.installed
 USABLE := $(VENV)/.usable
 DEVELOPMENT := '.[dev,uvloop,text]'
 
-.PHONY: install help trial demo setup test test-all test-previous lint proto reference docs constraints wheel wheels \
+.PHONY: install help trial demo setup test test-all test-previous lint proto reference docs constraints wheel \
 	test-long test-random test-deep test-nightly seeds together applications fuzz e2e figures clean
 
 define make_venv
@@ -85,9 +85,6 @@ constraints:  ## pin the newest allowed dependencies in constraints.txt
 
 wheel: setup  ## build dist/*.whl with compiled cores; needs a C compiler and about eight minutes
 	CRDTMESH_COMPILE=1 $(BIN)/python -m build --wheel --no-isolation
-
-wheels: setup  ## build a wheel for each supported Python on this machine
-	$(BIN)/python scripts/wheels.py
 
 clean:  ## remove .venv, caches and build output
 	rm -rf $(VENV) .mypy_cache .ruff_cache .pytest_cache .hypothesis dist build

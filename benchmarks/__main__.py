@@ -22,14 +22,9 @@ from benchmarks.processes import ChildFailed, Children, filesystem_of
 from crdtmesh.config.settings import nearest
 
 BENCHMARKS: Final = (
-    "local_call",
-    "views",
-    "projections",
-    "live_copy",
     "states",
     "sdks",
     "shared_state",
-    "drain",
     "growth",
     "footprint",
     "ageing",
@@ -39,19 +34,12 @@ BENCHMARKS: Final = (
     "scale",
     "volume",
     "bursts",
-    "mesh_bytes",
-    "crdt_apply",
-    "crdt_core",
     "overload",
-    "concurrent_calls",
     "large_mesh",
-    "simulated_cluster",
-    "rehearsal",
     "actor_calls",
     "key_value",
     "failover",
     "other_systems",
-    "floors",
 )
 """In the order in which `all` runs them; each is the module `benchmarks.NAME`."""
 
@@ -139,9 +127,7 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--pairs", type=int, default=PAIRS_MIN, help="counted rounds after the warm-up (default: 5)")
     parser.add_argument("--seconds", type=float, default=2.0, help="length of one sample (default: 2)")
     parser.add_argument("--keys", type=int, default=1_000_000, help="keys of `scale` and `volume` (default: 1,000,000)")
-    parser.add_argument(
-        "--jobs", type=int, default=100_000, help="waiting jobs of `growth`, and messages of `drain` (default: 100,000)"
-    )
+    parser.add_argument("--jobs", type=int, default=100_000, help="waiting jobs of `growth` (default: 100,000)")
     parser.add_argument("--instances", type=int, default=10_000, help="instances of `bursts` (default: 10,000)")
     parser.add_argument("--nodes", type=int, default=30, help="nodes of `large_mesh` (default: 30)")
     parser.add_argument("--minutes", type=float, default=5.0, help="length of the steady run of `growth` (default: 5)")

@@ -29,9 +29,8 @@ import psutil  # type: ignore[import-untyped]
 
 from benchmarks.harness import Options, progress
 from benchmarks.load import CpuMeter, payload, run_loop, verify
-from benchmarks.local_call import host_ready
 from benchmarks.measures import Line
-from benchmarks.nodes import start_node
+from benchmarks.nodes import host_ready, start_node
 from benchmarks.processes import Children, Server
 from crdtmesh.sdk import Client, Context, ORSet, System, action
 

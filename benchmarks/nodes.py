@@ -5,12 +5,17 @@ The only settings are names, free ports and disabled discovery. Without certific
 
 from __future__ import annotations
 
+import asyncio
 import time
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
+from typing import Final
 
 from benchmarks.processes import LOCAL, READY_TIMEOUT_S, ChildFailed, Children, Machine, Server
+from crdtmesh.sdk.errors import NoHost, UnknownActor
 from crdtmesh.sdk.sync import Client
+
+_HOST_TIMEOUT_S: Final = 20.0
 
 
 def start_node(
@@ -77,3 +82,15 @@ def start_cluster(
                     raise ChildFailed(f"expected {nodes} reachable voters, got {majority}")
                 time.sleep(0.1)
     return servers
+
+
+async def host_ready(call: Callable[[], Awaitable[object]]) -> None:
+    """Waits until the node has a host. A node reports ready before its host has connected."""
+    async with asyncio.timeout(_HOST_TIMEOUT_S):
+        while True:
+            try:
+                await call()
+            except (NoHost, UnknownActor):
+                await asyncio.sleep(0.05)
+            else:
+                return

@@ -13,7 +13,6 @@ from collections.abc import Iterator
 from typing import Final
 
 from benchmarks.actors import ECHOES, SYSTEM_NAME
-from benchmarks.floors import base_side
 from benchmarks.harness import Options, Side, compare_sides
 from benchmarks.load import ACTORS, Job, drive, payload, run_client, verify
 from benchmarks.measures import Line, Sample
@@ -31,6 +30,7 @@ CASES: Final = ("http_host", "grpc_host")
 CONCURRENCIES: Final = (1, 64)
 HTTP_ECHO: Final = "bare aiohttp echo"
 
+_ECHO_MODULE: Final = "benchmarks.bases.http_echo"
 _OCTETS: Final = {"Content-Type": "application/octet-stream"}
 # Time from a ready node to its host's registration. The host is a Python process that has to import gRPC.
 _HOST_TIMEOUT_S: Final = 20.0
@@ -38,7 +38,7 @@ _HOST_TIMEOUT_S: Final = 20.0
 
 def run(children: Children, options: Options) -> Iterator[Line]:
     """Runs both cases, each against its own node."""
-    base = base_side(children, "http_echo", "serve")
+    base = Side(command=(_ECHO_MODULE, "client"), servers=(children.server("http_echo", (_ECHO_MODULE, "serve")),))
     for case in CASES:
         if not options.wants(case):
             continue

@@ -1,4 +1,4 @@
-"""Runs Python with compiled cores, as released wheels have them: `python scripts/compiled.py -m simulations pace`.
+"""Runs Python with compiled cores, as released wheels have them: `python scripts/compiled.py -m simulations fresh`.
 
 If a source has changed, it first compiles into `build/compiled`, which takes a few minutes. The checkout itself is not
 modified. `compiled_cores.py` lists what is compiled.

@@ -19,7 +19,6 @@ from simulations.pictures.show import show
 from simulations.planted.detection import detection_command
 from simulations.planted.mutations import BUGS, TRIES, as_dict, try_all
 from simulations.runs.fresh import TRACES, fresh_command
-from simulations.runs.pace import pace_command
 from simulations.runs.ranges import RangeOptions, Runner, run_range
 from simulations.runs.recording import fixed_command, open_command, record_command
 from simulations.runs.results import ResultFile, origin
@@ -128,7 +127,6 @@ for command in (
     fixed_command,
     fresh_command,
     open_command,
-    pace_command,
     record_command,
     show,
 ):

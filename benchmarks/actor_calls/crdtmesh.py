@@ -6,9 +6,8 @@ from dataclasses import dataclass
 
 from benchmarks.actor_calls import workloads
 from benchmarks.load import Job, run_client
-from benchmarks.local_call import host_ready
 from benchmarks.measures import Sample
-from benchmarks.nodes import start_cluster
+from benchmarks.nodes import host_ready, start_cluster
 from benchmarks.processes import Children, Server
 from crdtmesh.sdk import Client, Context, System, action
 

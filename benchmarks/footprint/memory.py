@@ -25,9 +25,8 @@ from benchmarks.footprint import actors
 from benchmarks.footprint.readings import cpu_s, figure, resident_mb
 from benchmarks.harness import Options, alternate, progress
 from benchmarks.load import Job, drive, run_loop, verify
-from benchmarks.local_call import host_ready
 from benchmarks.measures import Line, Sample, compare
-from benchmarks.nodes import start_node
+from benchmarks.nodes import host_ready, start_node
 from benchmarks.processes import ROOT, Children, Server
 from benchmarks.shared_actors import SYSTEM_NAME
 from crdtmesh.sdk import Client

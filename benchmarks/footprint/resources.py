@@ -21,9 +21,8 @@ from benchmarks.footprint import actors
 from benchmarks.footprint.readings import cpu_s, figure, resident_mb, wake_ups, written_bytes
 from benchmarks.harness import Options
 from benchmarks.load import run_loop
-from benchmarks.local_call import host_ready
 from benchmarks.measures import Line
-from benchmarks.nodes import start_cluster
+from benchmarks.nodes import host_ready, start_cluster
 from benchmarks.processes import Children, Server
 from benchmarks.shared_actors import SYSTEM_NAME
 from benchmarks.systems.base import NODES
@@ -94,9 +93,9 @@ def of_nats(children: Children, options: Options) -> Iterator[Line]:
         return
     import nats
 
-    from benchmarks.systems.nats import Cluster
+    from benchmarks.systems.nats_servers import start_nats
 
-    servers = Cluster(children).servers
+    servers = start_nats(children, NODES)
 
     async def measure() -> list[Line]:
         async with await nats.connect(f"nats://{servers[0].address}") as client, asyncio.timeout(60) as limit:

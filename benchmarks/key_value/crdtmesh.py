@@ -10,8 +10,8 @@ from typing import cast
 from benchmarks.actors import SYSTEM_NAME
 from benchmarks.key_value import workloads
 from benchmarks.load import Job, run_client, verify
-from benchmarks.local_call import host_ready
 from benchmarks.measures import Sample
+from benchmarks.nodes import host_ready
 from crdtmesh.sdk import Client, EntryUpdate, Operation, sync
 
 

@@ -6,9 +6,8 @@ import functools
 
 from benchmarks.actors import ECHOES, SYSTEM_NAME
 from benchmarks.load import Job, drive, payload, run_client, verify
-from benchmarks.local_call import host_ready
 from benchmarks.measures import Sample
-from benchmarks.nodes import start_cluster
+from benchmarks.nodes import host_ready, start_cluster
 from benchmarks.processes import Children, Server
 from benchmarks.queues.round_trips import Received, drive_messages
 from crdtmesh.sdk import Client

@@ -14,11 +14,11 @@ import click
 
 from simulations.membership import fuzz as fuzzing
 from simulations.membership import lifeguard as anomalies
-from simulations.membership import plots, scale
+from simulations.membership import scale
 
 T = TypeVar("T")
 
-_FOLDER = click.option("--folder", type=click.Path(file_okay=False, path_type=Path), help="Write JSON and a PNG here.")
+_FOLDER = click.option("--folder", type=click.Path(file_okay=False, path_type=Path), help="Write the JSON here.")
 _JSON = click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 
 
@@ -40,7 +40,7 @@ def swim(members: tuple[int, ...], periods: int, trials: int, seed: int, folder:
         f"{size['times_s']['first_suspicion']['mean']}, known to all {size['times_s']['all_suspect']['mean']}"
         for size in report["sizes"]
     ]
-    _finish("swim", report, lines, as_json=as_json, folder=folder, plot=plots.plot_swim)
+    _finish("swim", report, lines, as_json=as_json, folder=folder)
 
 
 @click.command()
@@ -93,7 +93,7 @@ def lifeguard(  # noqa: PLR0913 - one parameter for each option of the command
         for name, counts in report["variants"].items()
     ]
     lines.append(f"lifeguard / swim: {report['ratio']}, at healthy members {report['fp_healthy_ratio']}")
-    _finish("lifeguard", report, lines, as_json=as_json, folder=folder, plot=plots.plot_lifeguard)
+    _finish("lifeguard", report, lines, as_json=as_json, folder=folder)
 
 
 @click.command()
@@ -157,15 +157,10 @@ def _finish(
     *,
     as_json: bool,
     folder: Path | None = None,
-    plot: Callable[[Mapping[str, Any], Path], None] | None = None,
 ) -> None:
-    if folder is not None and plot is not None:
+    if folder is not None:
         folder.mkdir(parents=True, exist_ok=True)
         (folder / f"{name}.json").write_text(json.dumps(report, indent=1) + "\n")
-        try:
-            plot(report, folder / f"{name}.png")
-        except plots.PlotsUnavailable as error:
-            _progress(str(error))
     click.echo(json.dumps(report) if as_json else "\n".join(lines))
 
 

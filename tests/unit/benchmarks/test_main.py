@@ -15,20 +15,20 @@ def refusal(arguments: list[str], capsys: pytest.CaptureFixture[str]) -> str:
 
 
 def test_unknown_benchmark_names_the_nearest(capsys: pytest.CaptureFixture[str]) -> None:
-    assert "no benchmark 'local_cal'; did you mean 'local_call'?" in refusal(["local_cal"], capsys)
+    assert "no benchmark 'failovr'; did you mean 'failover'?" in refusal(["failovr"], capsys)
 
 
 def test_unknown_case_names_the_nearest(capsys: pytest.CaptureFixture[str]) -> None:
-    assert "no case 'aply' in crdt_apply; did you mean 'apply'?" in refusal(["crdt_apply", "--case", "aply"], capsys)
+    assert "no case 'jion' in scale; did you mean 'join'?" in refusal(["scale", "--case", "jion"], capsys)
 
 
 @pytest.mark.slow
 def test_case_of_another_benchmark_is_refused(capsys: pytest.CaptureFixture[str]) -> None:
-    assert "no case 'apply' in spawn_http" in refusal(["spawn_http", "--case", "apply"], capsys)
+    assert "no case 'join' in spawn_http" in refusal(["spawn_http", "--case", "join"], capsys)
 
 
 def test_no_pairs_are_refused(capsys: pytest.CaptureFixture[str]) -> None:
-    assert "--pairs of at least 1 expected, got 0" in refusal(["floors", "--pairs", "0"], capsys)
+    assert "--pairs of at least 1 expected, got 0" in refusal(["scale", "--pairs", "0"], capsys)
 
 
 @pytest.mark.slow
