@@ -19,7 +19,9 @@ from crdtmesh.sdk.state import Session
 from crdtmesh.trial.local_node import LocalNode
 from tests.e2e.cli import eventually
 from tests.e2e.watch import digests, status
-from tests.interop.released import FIRST, unpack
+from tests.interop.released import FIRST, has_release, unpack
+
+pytestmark = pytest.mark.skipif(not has_release(), reason="needs the git history")
 
 NAMES = "abc"
 

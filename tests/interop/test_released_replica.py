@@ -7,9 +7,13 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tests.interop.released import FIRST, unpack
+import pytest
+
+from tests.interop.released import FIRST, has_release, unpack
 from tests.unit.crdtmesh.replication.mesh import Mesh
 from tests.unit.crdtmesh.replication.test_large_documents import KEY, picture
+
+pytestmark = pytest.mark.skipif(not has_release(), reason="needs the git history")
 
 
 def test_replica_of_the_first_release_keeps_a_picture_of_nearly_8_mib_and_passes_it_on(tmp_path: Path) -> None:
