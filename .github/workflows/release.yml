@@ -80,6 +80,8 @@ jobs:
           pattern: dist-*
           merge-multiple: true
           path: dist
-      - run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes-file CHANGELOG.md dist/*
+      - name: Take this release's section of the changelog
+        run: awk '/^## / { section++; next } section == 1' CHANGELOG.md >notes.md
+      - run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes-file notes.md dist/*
         env:
           GH_TOKEN: ${{ github.token }}

@@ -121,10 +121,10 @@ def compare(old: Release, new: Release, rules: Iterable[Correction], seeds: Iter
 
 
 def unannounced(rules: Iterable[Correction]) -> list[str]:
-    """Returns a report for each rule whose line is not in the changelog."""
-    changelog = (ROOT / "CHANGELOG.md").read_text()
+    """Returns a report for each rule whose line is neither in the changelog nor in the notes of earlier releases."""
+    changelog = (ROOT / "CHANGELOG.md").read_text() + (ROOT / "docs/reference/earlier-releases.md").read_text()
     missing = [rule for rule in rules if rule.line not in changelog]
-    return [f"{rule.shows_at.__name__}: CHANGELOG.md lacks {rule.line!r}" for rule in missing]
+    return [f"{rule.shows_at.__name__}: the changelog lacks {rule.line!r}" for rule in missing]
 
 
 def main() -> int:
