@@ -137,7 +137,9 @@ class Node:
         self.events: list[Event] = []
         self._hosts = 0
         self.calls = 0
-        if not is_new:
+        if is_new:
+            self.replica.lease.expect_voters()
+        else:
             self.enlist(name)
 
     # --- inputs
