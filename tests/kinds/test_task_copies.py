@@ -5,7 +5,7 @@ from datetime import timedelta
 
 import pytest
 
-from crdtmesh.sdk import Context, ORSet, action, listens
+from crdtmesh.sdk import Context, ORSet, RetryAfter, action, listens
 from tests.kinds.shop import Account, booked, retry_dead_letters, shop, simulate, wait
 
 pytestmark = pytest.mark.slow
@@ -236,3 +236,96 @@ def test_chain_of_calls_outlives_a_partition(call_id):
         return sorted(await booked(cluster))
 
     assert list(range(20)) == simulate(system, scenario, count=3)
+
+
+def test_copies_that_are_unfinished_when_the_partition_ends_write_nothing():
+    """The partitioned node has a running call, and a job whose result has expired on the other side."""
+    system, _ = shop()
+    is_late, running = [], []
+
+    @system.actor("front", "clerk", concurrent=True)
+    class Clerk:
+        @action
+        def start(self, ctx: Context) -> None:
+            ctx.effect("clerk", "charge", "call", keep=True)
+            ctx.submit("clerk", "charge", "job", result_ttl=60)
+            ctx.submit("mailer", "send", "report", answers="sent")
+
+        @action
+        async def charge(self, ctx: Context, way: str) -> None:
+            if ctx.node_name == "n1" and not is_late:
+                raise RetryAfter(1)
+            if ctx.node_name == "n1":
+                running.append(way)
+                await asyncio.sleep(4)
+            await ctx.actor(Account, "account").book(way)
+
+        @action
+        def sent(self, ctx: Context) -> None:
+            ctx.effect("account", "book", "reply", keep=True)
+
+    async def scenario(cluster):
+        await cluster.client("n1").send("shop", "front", "start", delay=8)
+        await wait(1)
+        cluster.partition("n1")
+        await wait(20)
+        cluster.crash("n1")
+        await cluster.advance("20m")
+        await cluster.client("n2").send("shop", "account", "book", "other", delay=0)  # drops the ids of ended work
+        await wait(2)
+        is_late.append(True)
+        for name in cluster.names:
+            cluster.restart(name)
+        while "call" not in running:
+            await wait(1)
+        cluster.heal()
+        await wait(10)
+        return sorted(await booked(cluster)), await cluster.client().kept_calls()
+
+    assert (["call", "job", "other", "reply"], []) == simulate(system, scenario, count=3)
+
+
+def test_derived_job_id_is_used_again_after_its_result_has_expired():
+    system, sent = shop()
+    ids = []
+
+    @system.actor("front", "clerk")
+    class Clerk:
+        @action
+        def start(self, ctx: Context) -> None:
+            ids.append(ctx.submit("clerk", "charge", result_ttl=5))
+
+        @action
+        async def charge(self, ctx: Context) -> None:
+            await ctx.actor(Account, "account").book("fee")
+            ctx.effect("mailer", "send", "receipt", keep=True)
+
+    async def scenario(cluster):
+        await cluster.client().send("shop", "front", "start", delay=0)
+        await cluster.advance(20)
+        await cluster.client().submit("shop", "clerk", "charge", job_id=ids[0], result_ttl=5)
+        return await booked(cluster)
+
+    assert ["fee", "fee"] == simulate(system, scenario)
+    assert ["receipt", "receipt"] == sent
+
+
+@pytest.mark.parametrize("state", [dict, ORSet])
+def test_operation_id_is_used_again_for_a_call_with_a_fixed_time_in_the_past(state):
+    system, _ = shop()
+    deadline = []
+
+    @system.actor("front", state=state)
+    class Front:
+        @action
+        def remind(self, ctx: Context) -> None:
+            ctx.effect("account", "book", "fee", at=deadline[0])
+
+    async def scenario(cluster):
+        deadline.append(cluster.now + timedelta(seconds=5))
+        for _ in range(3):
+            await cluster.client().invoke("shop", "front", "remind", operation_id="daily")
+            await cluster.advance("1h")
+        return await booked(cluster)
+
+    assert ["fee"] * 3 == simulate(system, scenario)

@@ -8,8 +8,8 @@ of the first attempt may still be running, and its calls go through when the par
     n3                                   applies the call     drops its id, restarts
 
 So a late attempt's call whose id may have been dropped runs only if its work is still stored, because the id would then
-be held (`state.held_ids`). Attempts that have kept their lease are not checked, because their calls often reach a node
-before their work does, and would wait for it.
+be held (`state.held_ids`). A stored copy of a task that has succeeded (`state.ancestry`) does not count. Attempts that
+have kept their lease are not checked, because their calls often reach a node before their work does, and would wait.
 """
 
 from crdtmesh.common.work_tags import WorkTag

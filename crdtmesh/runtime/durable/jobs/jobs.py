@@ -192,6 +192,7 @@ class Jobs:
         name = records.job_in(key)
         if not name:
             return False
+        self._store.discard_copy(key)
         owner = self._index.owner(name)
         is_new, record = self._store.take_change(name)
         if not is_new:

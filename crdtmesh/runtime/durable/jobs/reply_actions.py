@@ -36,6 +36,7 @@ from crdtmesh.runtime.durable.task import ScheduledCall
 from crdtmesh.runtime.messages import NO_PAYLOAD, CallFailure
 from crdtmesh.runtime.refusals import for_caller
 from crdtmesh.runtime.registry.kernel import Kernel
+from crdtmesh.runtime.state.ancestry import Parent, ancestry_in
 from crdtmesh.runtime.state.durable_calls import NO_DELAY_MARK, DurableCall, stored_call
 
 REPLY_TO: Final = "reply:"
@@ -95,7 +96,11 @@ def answer(reply: ReplyTo, job: Job, now_ms: int, job_call: ScheduledCall | None
     """
     assert job.ending is not None
     name = f"{reply.key}-{job.generation}"
-    call = DurableCall(now_ms, name + NO_DELAY_MARK, _call(reply, name, job.id, job.actor, job.ending, job_call))
+    suffix = ""
+    if (own := ancestry_in(job.id)) is not None:  # each side of a partition may have its own copy of the job
+        suffix = Parent(own.pin, own.born_ms).suffix(name, "failed" if job.failure else "")
+    stored = _call(reply, name, job.id, job.actor, job.ending, job_call)
+    call = DurableCall(now_ms, name + suffix + NO_DELAY_MARK, stored)
     answered = reply._replace(generation=job.generation + 1)
     return answered.operation, call.part(EntryKey(MESH_SYSTEM, JOB_PREFIX + job.id, CALL_TYPE))
 

@@ -6,8 +6,10 @@ from typing import Any, Final, TypeAlias
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.outputs import EntryKey, EventRun
+from crdtmesh.replication.state.durable_calls import is_dead_letter, is_outbox_call
 from crdtmesh.replication.state.operation_sizes import sized
 from crdtmesh.replication.update import Part, Update
+from crdtmesh.runtime.durable.finished_tasks import FinishedTasks
 from crdtmesh.runtime.durable.jobs import records, reply_actions
 from crdtmesh.runtime.durable.jobs.cache import CachedRecord, JobCache, Observed, Record
 from crdtmesh.runtime.durable.jobs.finished_rows import result_size_in
@@ -19,6 +21,7 @@ from crdtmesh.runtime.durable.task import RAISED_NOTE
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.registry.kernel import Kernel
+from crdtmesh.runtime.state.ancestry import ancestry_in
 from crdtmesh.runtime.state.durable_calls import ASKED_NOTE
 
 __all__ = ["JobStore", "Record", "raised_of"]
@@ -45,11 +48,12 @@ class JobStore:
         accepted_alone: jobs with a generated id that this process has accepted without a majority and not yet started.
     """
 
-    def __init__(self, kernel: Kernel, add_dead_letter: AddDeadLetter) -> None:
+    def __init__(self, kernel: Kernel, add_dead_letter: AddDeadLetter, finished: FinishedTasks) -> None:
         self._kernel = kernel
         self._replica = kernel.replica
         self._here = kernel.placement.node
         self._add_dead_letter = add_dead_letter
+        self._finished = finished
         self._cache = JobCache(kernel.replica)
         self._sizes: dict[str, int] = {}
         self.index = JobIndex()
@@ -294,6 +298,8 @@ class JobStore:
         if call is None or failure is None or failure in (records.CANCELLED, records.DROPPED):
             ttl_ms = 0 if call is None else records.number_in(call.about.notes, "ttl_ms")
             companions = answers if call is None else [call.ending, *answers]
+            if call is not None and failure is None and records.DERIVED_NOTE in call.about.notes:
+                companions += self._finished.recording([call])
             update = Update(key, sized(operations), ttl_ms=ttl_ms or TTL_MS_DEFAULT, companions=companions)
             self._apply(job.id, update, job if self.find(job.id) is record and not record.replies else None)
             return
@@ -305,6 +311,24 @@ class JobStore:
         except ReplicationError:
             return
         self.refresh(job.id)
+
+    def discard_copy(self, key: EntryKey) -> bool:
+        """Removes an entry if it is the call of a job of which another copy has succeeded. Returns whether it is.
+
+        The copies share a record, but its outcome may expire before a partition ends.
+        """
+        ancestry = ancestry_in(key.key)
+        if ancestry is None or ancestry.pin not in self._finished or is_dead_letter(key) or not is_outbox_call(key):
+            return False
+        view = self._replica.peek(key)
+        call = None if view is None else schedule_in(key, view.value())
+        if call is None or records.DERIVED_NOTE not in call.about.notes:
+            return False
+        name = records.job_in(key)
+        record = self.find(name)
+        has_expired = record is not None and not any(each.is_final for each in record.versions)
+        self._apply(name, Update(key, _CLEAR, companions=[(records.key_of(name), _CLEAR)] if has_expired else []))
+        return True
 
     def tidy(self, record: Record) -> None:
         """Cleans up after an ended job: removes this node's duplicate submission, or an argument that arrived late.
