@@ -153,6 +153,8 @@ class Health:
         self._on_change(fitness)
         self._engine.woken().store_changed(fitness.refusal, is_aside=fitness.is_aside)
         self._engine.replica.lease.suspend(is_suspended=fitness.is_out)
+        if before.is_out and not fitness.is_out:
+            self._engine.runtime.store_recovered()
 
     async def _test_store(self) -> None:
         """Makes a commit, because an idle node would not know that its disk hangs or is full too."""

@@ -100,6 +100,10 @@ class Machines(deployment.Deployment):
         await settling.at_node(self._simulation, name, run)
         return results[0]
 
+    def store_of(self, name: str):
+        """Returns a node's store, whose `hold` and `release` begin and end an outage."""
+        return self.latest[name]._storage.store
+
     def replace_disk(self, name: str) -> None:
         simulation = self._simulation
         stream = simulation.streams.stream("new disk", name)

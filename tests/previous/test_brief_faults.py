@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from crdtmesh.sdk import Context, PNCounter, System, action
-from tests.applications.machines import simulate
+from tests.applications.machines import outcome, simulate
 from tests.previous.tills import SHOP, Tab, client_at, failures, look_up_nobody, play, prepare_till
 
 pytestmark = pytest.mark.long
@@ -118,5 +118,55 @@ def test_repeated_spawn_at_an_offline_start_does_not_undo_a_later_deletion():
         cluster.heal()
         await cluster.wait(15)
         assert [] == await office.instances(SHOP, parent="till")
+
+    play(scenario)
+
+
+def test_repeated_spawn_after_a_wake_away_from_the_network_does_not_undo_a_later_deletion():
+    """Wrong: write a known record again because the links from before the sleep still exist."""
+
+    async def scenario(cluster):
+        office, till = cluster.client("n1"), await prepare_till(cluster, "n3")
+        cluster.suspend("n3", 20)
+        cluster.partition("n3")
+        await cluster.wait(20.2)
+        await till.spawn(SHOP, "till1", parent="till")
+        await cluster.wait(20)
+        await office.delete(SHOP, "till1")
+        cluster.heal()
+        await cluster.wait(15)
+        assert [] == await office.instances(SHOP, parent="till")
+
+    play(scenario)
+
+
+def test_one_way_call_of_an_unknown_actor_is_refused_at_an_idle_node():
+    """Wrong: acknowledge a one-way call while it is held, so that its caller never gets the refusal."""
+
+    async def scenario(cluster):
+        cluster.stop("n3.host")
+        await cluster.wait(65)
+        cluster.delay_links(5)
+        error = await outcome(cluster.client("n3").send(SHOP, "nobody", "sell"))
+        assert "unknown_actor" == error.code
+
+    play(scenario)
+
+
+def test_job_ends_promptly_at_a_restarted_node_whose_peer_has_just_crashed():
+    """Wrong: hold stored work for as long as gossip shows a peer without a link."""
+
+    async def scenario(cluster):
+        cluster.stop("n3")
+        await cluster.wait(2)
+        cluster.crash("n2")
+        await cluster.bring_back("n3")
+        client = await client_at(cluster, "n3", 2)
+
+        async def run_job(_):
+            job = await client.submit(SHOP, "printer", "work")
+            await job.result(2)
+
+        assert 0 == await failures(cluster, run_job, 12, 0.5)
 
     play(scenario)

@@ -31,7 +31,8 @@ class RecordRenewals:
         kernel = self._kernel
         if not (kernel.standing.may_lack_deletions and self._instances.is_recorded(instance)):
             return
-        if kernel.replica.lease.linked_peers() or kernel.standing.join.missing:
+        has_live_link = kernel.standing.hears_a_peer and not kernel.standing.has_unproven_links
+        if has_live_link or kernel.standing.join.missing:
             self._instances.renew(instance, wall_ms=kernel.wall_ms)
         else:
             self._deferred[instance] = kernel.now_ns + _DEFERRAL_NS

@@ -63,6 +63,13 @@ class Validator:
         """Returns True if a live peer hosts the actor, or a local host declares or once declared it."""
         return self._hosts.definition(address) is not None or self._remote_offers.offer(address) is not None
 
+    def relies_on_directory(self, address: ActorAddress, *, is_existing_only: bool) -> bool:
+        """Whether a call would be told that its actor does not exist, only because this node has no record of it."""
+        if (self.is_known(address) and not is_existing_only) or self._instances.is_recorded(address):
+            return False
+        declared = self._instances.described(declared_as(address))
+        return declared is None or declared.state is not StateKind.OPAQUE  # a load shows whether that one exists
+
     def refuses_unknown(self, turn: Turn, address: ActorAddress) -> bool:
         """Fails a turn that has an unknown actor, or an invalid name, node or operation id. Returns True if it did."""
         if not self.is_known(address):

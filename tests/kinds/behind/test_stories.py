@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from crdtmesh.sdk import CallError, Context, PNCounter, System, action, timer
+from crdtmesh.sdk import CallError, Context, PNCounter, System, action, listens, timer
 from tests.applications.machines import outcome, simulate
 from tests.kinds.behind.story import http
 
@@ -13,6 +13,7 @@ pytestmark = pytest.mark.slow
 
 NAMES = [f"name{number}" for number in range(8)]
 reminded = []
+heard = []
 system = System("shop")
 
 
@@ -53,6 +54,24 @@ class Device:
     @action
     def switch(self, ctx: Context) -> None:
         ctx.state.increment(1)
+
+    @action
+    def relay(self, ctx: Context, name: str) -> None:
+        ctx.effect(name, "switch")
+
+
+@system.actor("reader", unnamed=True)
+class Reader:
+    @listens("news")
+    def hear(self, ctx: Context) -> None:
+        heard.append(ctx.ref.name)
+
+
+@system.actor("clock", unnamed=True)
+class Clock:
+    @timer(every=1)
+    def strike(self, ctx: Context) -> None:
+        pass
 
 
 async def stop_with_backlog(cluster, *names, megabytes):
@@ -287,5 +306,44 @@ def test_restart_does_not_list_a_deleted_namesake_again():
         await cluster.recover()
         await cluster.wait(10)
         assert ["lamp"] == await templates_of(cluster, "hall")
+
+    simulate(scenario, system)
+
+
+@pytest.mark.long
+def test_message_after_a_full_disk_reaches_the_subscribers_that_its_node_has_missed():
+    async def scenario(cluster):
+        office, store = cluster.client("n1"), cluster.store_of("n3")
+        await office.spawn("shop", *NAMES, parent="clock")  # their timers consult the standing as the outage begins
+        await cluster.wait(13)
+        store.hold(error="the disk is full")
+        await cluster.wait(3)
+        await office.delete("shop", *NAMES, parent="clock")
+        await cluster.wait(67)
+        await cluster.store("n1", 2, "_mesh")
+        await office.spawn("shop", *NAMES, parent="reader")
+        cluster.limit_links(1_000_000)
+        store.release()
+        client = cluster.client("n3", timeout=30)
+        while error := await outcome(client.publish("shop", "news", keep=True)):
+            assert "storage_failed" == error.code
+            await cluster.wait(0.1)
+        await cluster.wait(8)
+        assert NAMES == sorted(heard)
+
+    simulate(scenario, system)
+
+
+def test_effect_and_schedule_reach_a_new_instance_by_its_bare_name():
+    async def scenario(cluster):
+        await stop_with_backlog(cluster, "n3", megabytes=1)
+        await cluster.client("n1").spawn("shop", *NAMES, parent="lamp")
+        await cluster.bring_back("n3")
+        client = cluster.client("n3", timeout=30)
+        effects = [client.invoke("shop", "panel", "relay", name, parent="heater") for name in NAMES]
+        schedules = [client.schedule("shop", name, "switch", cron="0 0 29 2 *") for name in NAMES]
+        await asyncio.gather(*effects, *schedules)
+        await cluster.wait(5)
+        assert [1] * len(NAMES) == [(await client.state.get("shop", name, parent="lamp")).value for name in NAMES]
 
     simulate(scenario, system)

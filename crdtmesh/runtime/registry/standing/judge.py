@@ -18,6 +18,9 @@ CEDE_AFTER_NS: Final = 1_000_000_000
 FIRST_LINKS_NS: Final = 2_000_000_000
 """How long a refresh waits for links after a start or a sleep. It is short, because the node may be offline."""
 
+LAST_LINKS_NS: Final = 1_000_000_000
+"""How long stored work waits for further links once the node has caught up with other voters. A peer may be missing."""
+
 
 class Contact(enum.Enum):
     """What the lease says about the voters."""
@@ -92,12 +95,15 @@ class Judge:
         self._for_data = _Patience()
         self._unanswered_ns = 0
         self._first_links_until_ns: int | None = None
+        self._caught_up_since_ns = now_ns
 
     # --- inputs
 
     def update(self, facts: Facts, now_ns: int) -> None:
         """Sets the standing. The facts of the previous call are taken to have held until now."""
         self._spend(self._facts, now_ns - self._updated_ns)
+        if self._facts.contact is not Contact.CAUGHT_UP:
+            self._caught_up_since_ns = now_ns
         self._facts = facts
         self._updated_ns = now_ns
         is_caught_up = facts.contact is Contact.CAUGHT_UP
@@ -106,7 +112,7 @@ class Judge:
         if is_caught_up:
             self.absence = Absence.NONE
             if not facts.lacks_data:  # a new link renews no patience, or a flapping line would stop the node forever
-                self._renew_patience()
+                self.renew_patience()
         self.cedes = self._unanswered_ns >= CEDE_AFTER_NS and facts.hears_majority and not is_caught_up
         self.standing = self.standing_for(facts)
 
@@ -116,12 +122,17 @@ class Judge:
             self.absence = Absence.SLEEP
         self._facts = Facts(Contact.NONE)
         self._unanswered_ns = 0
-        self._renew_patience()
+        self.renew_patience()
         self.expect_first_links()
 
     def expect_first_links(self) -> None:
         """Lets the next refresh begin another wait of `FIRST_LINKS_NS`."""
         self._first_links_until_ns = None
+
+    def renew_patience(self) -> None:
+        """Discards the time that this node has waited so far."""
+        self._for_directory = _Patience()
+        self._for_data = _Patience()
 
     def _spend(self, facts: Facts, duration_ns: int) -> None:
         if facts.lacks_directory:
@@ -130,10 +141,6 @@ class Judge:
             self._for_data.spend(facts.contact, duration_ns)
             if facts.contact is Contact.NONE:
                 self._unanswered_ns += duration_ns
-
-    def _renew_patience(self) -> None:
-        self._for_directory = _Patience()
-        self._for_data = _Patience()
 
     # --- verdicts
 
@@ -163,6 +170,16 @@ class Judge:
         if rule is Rule.WAIT_IF_PATIENT:
             return Rule.WAIT if self._for_data.lasts(contact) else Rule.GO
         return rule
+
+    @property
+    def holds_stored_work(self) -> bool:
+        """Whether stored work must not start. It has no timeout to limit a hold, but a client may await its result."""
+        facts = self._facts
+        if self.standing is Standing.EXPECTING and facts.contact is Contact.CAUGHT_UP and not facts.is_only_voter:
+            is_overdue = self._caught_up_since_ns + LAST_LINKS_NS <= self._updated_ns
+            if is_overdue and not facts.expects_answers:
+                return False
+        return self.rule(Basis.DIRECTORY) is not Rule.GO
 
     def refresh(self, *, lacks_shard: bool) -> Refresh:
         """Returns how an entry is brought up to date. With `lacks_shard`, a source has further events of its shard."""

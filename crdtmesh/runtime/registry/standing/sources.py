@@ -2,6 +2,7 @@
 
 A peer becomes a source if it is heard while this node hears no majority, or within `LINKS_NS_MAX` of this node's start,
 wake or regained majority. Any other peer has returned itself. So a returning till never holds up a settled office.
+After an outage of this node's store, each peer that it hears at that moment is a source.
 """
 
 from collections.abc import Collection
@@ -108,6 +109,13 @@ class Sources:
         for peer in sorted(self._linked):
             self._ask(peer)
 
+    def store_recovered(self, now_ns: int) -> bool:
+        """Makes the heard peers sources, because a node without a store falls behind. Returns whether it has any."""
+        for peer in sorted(self.heard):
+            self._ask(peer)
+            self._answers_until_ns = now_ns + FRESH_NS
+        return bool(self.heard)
+
     def prolong_start(self, now_ns: int) -> bool:
         """Expects links for at least `FIRST_LINKS_NS` more. Returns False if this node has one already."""
         if self._linked:
@@ -169,8 +177,12 @@ class Sources:
 
     def are_unproven(self, now_ns: int) -> bool:
         """Whether no source has listed events since a recent sleep. The machine may have been carried away."""
+        return self.is_starting(now_ns) and self.may_be_gone(now_ns)
+
+    def may_be_gone(self, now_ns: int) -> bool:
+        """Like `are_unproven`, for as long as dead links may take to fall silent."""
         has_only_old_links = self._has_slept and not self._has_new_link
-        return has_only_old_links and self.is_starting(now_ns) and not self._arrears.awaited_peers()
+        return has_only_old_links and now_ns < self._started_ns + LINKS_NS_MAX and not self._arrears.awaited_peers()
 
     def may_hold(self, now_ns: int) -> bool:
         """Whether decisions may still be held while links or answers are due."""
