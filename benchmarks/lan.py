@@ -15,6 +15,7 @@ from benchmarks.processes import ChildFailed, Machine
 
 _BRIDGE: Final = "switch"
 _SUBNET: Final = "10.77.0"
+_RTO_MAX: Final = "/proc/sys/net/ipv4/tcp_rto_max_ms"
 
 
 @contextlib.contextmanager
@@ -37,6 +38,20 @@ def machines(count: int) -> Iterator[list[Machine]]:
 def disconnect(machine: Machine) -> None:
     """Drops all packets from and to a machine, without an error on either side."""
     _ip(f"link set {_port_of(machine.host)} nomaster")
+
+
+def reconnect(machine: Machine) -> None:
+    """Undoes `disconnect`."""
+    _ip(f"link set {_port_of(machine.host)} master {_BRIDGE}")
+
+
+def limit_tcp_backoff(machine: Machine) -> None:
+    """Makes a machine's TCP retransmit at least once a second. Does nothing before Linux 6.15.
+
+    Otherwise a connection that outlives a partition stays silent for up to the length of that partition.
+    """
+    script = f"if [ -e {_RTO_MAX} ]; then echo 1000 > {_RTO_MAX}; fi"
+    subprocess.run([*machine.prefix, "sh", "-c", script], check=True)
 
 
 def _add_machine(stack: contextlib.ExitStack, host: str) -> Machine:

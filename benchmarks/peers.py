@@ -13,6 +13,7 @@ from typing import Final
 from benchmarks.harness import progress
 
 _EXTRA: Final = "pip install '.[bench]'"
+_JDK: Final = "install a JDK of Java 17 or newer"
 _PROGRAMS: Final = "put it on PATH; 'Repeating the measurements' in docs/measurements.md says how to get it"
 
 
@@ -85,3 +86,9 @@ RESTATE: Final = (
     Peer("aiohttp", _EXTRA),
 )
 OFFLINE: Final = (Peer("unshare", "install util-linux", "--version"),)
+LAN: Final = (Peer("nsenter", "install util-linux", "--version"), Peer("ip", "install iproute2", "-V"))
+PEKKO: Final = (
+    Peer("java", _JDK, "--version", (17,)),
+    Peer("javac", _JDK, "--version", (17,)),
+    Peer("mvn", "install Maven, which fetches Pekko", "--version"),
+)

@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Final, NamedTuple, TextIO
 
 from benchmarks import offline
+from benchmarks.beside_pekko import rounds
 from benchmarks.compiled import LAUNCHER
 from benchmarks.figures import pages, results
 from benchmarks.figures.plan import COMPILED, STEPS, Step
@@ -29,6 +30,9 @@ from benchmarks.processes import ROOT
 RESULTS: Final = Path("benchmarks/figures/results.jsonl")
 WORK: Final = ROOT / "build" / "figures"
 LOG: Final = WORK / "log"
+
+BESIDE_PEKKO: Final = "beside_pekko"
+"""The last step. It is not in `STEPS`, because it stores and resumes each of its rounds itself."""
 
 STEP_TIMEOUT_S: Final = 1_800.0
 """More than twice the time of the longest step, so that only a step that hangs is stopped."""
@@ -42,7 +46,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     """Runs the command line, and returns the exit status."""
     parser = _parser()
     given = parser.parse_args(arguments)
-    names = [step.name for step in STEPS]
+    names = _step_names()
     if unknown := set(given.steps) - set(names):
         parser.error(f"no step {min(unknown)!r}; the steps are {', '.join(names)}")
     # Each sample starts a client, which would otherwise compile all of its modules again.
@@ -53,11 +57,15 @@ def main(arguments: Sequence[str] | None = None) -> int:
     except KeyboardInterrupt:
         progress("interrupted; the same command resumes, and --render writes the pages")
         return 130
-    for page in pages.write(root, results.load(root / RESULTS)):
+    for page in pages.write(root, results.load(root / RESULTS), rounds.load(root / rounds.PATH)):
         progress(f"wrote {page.relative_to(ROOT)}")
     for problem in problems:
         progress(f"not measured: {problem}")
     return 1 if problems else 0
+
+
+def _step_names() -> list[str]:
+    return [*(step.name for step in STEPS), BESIDE_PEKKO]
 
 
 def _quick_copy() -> Path:
@@ -129,8 +137,26 @@ def _measure(given: argparse.Namespace, path: Path) -> list[str]:
                 continue
             took_s = round(time.monotonic() - step_began_s, 1)
             results.store(path, results.Run(step.name, cores, commit, machine, versions, took_s, lines, number))
+    if not given.steps or BESIDE_PEKKO in given.steps:
+        problems += _compare_with_pekko(given, began_s + given.budget - time.monotonic())
     progress(f"measured in {_clock(time.monotonic() - began_s)}")
     return problems
+
+
+def _compare_with_pekko(given: argparse.Namespace, left_s: float) -> list[str]:
+    """Runs the comparison, which prints its own progress and errors. Returns a problem if it is incomplete."""
+    if left_s <= 0:
+        return [f"{BESIDE_PEKKO}: the budget is used up; the same command resumes"]
+    command = [sys.executable, "-m", f"benchmarks.{BESIDE_PEKKO}", f"--scratch={given.scratch}"]
+    command += [f"--budget={left_s}"] if math.isfinite(left_s) else []
+    command += ["--again"] if given.again or given.steps else []
+    command += ["--quick"] if given.quick else []
+    with subprocess.Popen(command, cwd=ROOT) as process:
+        try:
+            status = process.wait()
+        finally:
+            process.wait()  # after Ctrl-C, it stops its nodes
+    return [f"{BESIDE_PEKKO}: rounds are missing, for the reason that it printed above"] if status else []
 
 
 def _run(step: Step, cores: str, given: argparse.Namespace, log: TextIO, timeout_s: float) -> list[results.Fields]:
@@ -163,7 +189,7 @@ def _clock(seconds: float) -> str:
 
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog="python -m benchmarks.figures", description=__doc__)
-    parser.add_argument("steps", nargs="*", help=f"repeat only these steps: {', '.join(step.name for step in STEPS)}")
+    parser.add_argument("steps", nargs="*", help=f"repeat only these steps: {', '.join(_step_names())}")
     parser.add_argument("--again", action="store_true", help="repeat all steps")
     parser.add_argument("--render", action="store_true", help="only write the pages from the saved results")
     parser.add_argument("--cores", choices=("compiled", "plain"), help="measure each step with this kind of cores")

@@ -14,6 +14,10 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from benchmarks import actor_calls, key_value, shared_state
+from benchmarks.beside_pekko.rounds import Round
+from benchmarks.beside_pekko.settings import OURS
+from benchmarks.figures import pekko_table
+from benchmarks.figures.numbers import number, rounded
 from benchmarks.figures.plan import COMPILED, PLAIN
 from benchmarks.figures.results import Fields, Run
 from benchmarks.harness import FIXED_RATE
@@ -143,16 +147,17 @@ _PEER_NAMES: Final = {
 }
 
 
-def write(root: Path, runs: Sequence[Run]) -> list[Path]:
+def write(root: Path, runs: Sequence[Run], rounds: Sequence[Round]) -> list[Path]:
     """Rewrites the blocks of the pages below `root`, and returns their paths. Does nothing if there are no runs."""
     paths = [root / page for page in PAGES] if runs else []
     for path in paths:
-        path.write_text(rendered(path.read_text(encoding="utf-8"), runs), encoding="utf-8")
+        path.write_text(rendered(path.read_text(encoding="utf-8"), runs, rounds), encoding="utf-8")
     return paths
 
 
-def rendered(text: str, runs: Sequence[Run]) -> str:
-    """Returns the text of a page with its blocks filled in."""
+def rendered(text: str, runs: Sequence[Run], rounds: Sequence[Round] = ()) -> str:
+    """Returns the text of a page with its blocks filled in. `rounds` are those of the comparison with Pekko."""
+    summary = [*_pekko_summary(rounds), *_summary(runs)]
     headlines = _table(("Measurement", "crdtmesh", "Best peer", "crdtmesh is", "Runs"), _headlines(runs))
     blocks = {
         "setup": _setup(runs),
@@ -162,20 +167,11 @@ def rendered(text: str, runs: Sequence[Run]) -> str:
             ("State", "Calls per second, 64 in flight", "Median latency, ms, one in flight"), _large_states(runs)
         ),
         "headlines": headlines,
-        "summary": _table(("Measurement", "Best peer", "Plain vs the peer", "Compiled vs the peer"), _summary(runs)),
+        "summary": _table(("Measurement", "Best peer", "Plain vs the peer", "Compiled vs the peer"), summary),
+        "pekko": f"{_table(pekko_table.heads(rounds), pekko_table.lines(rounds))}\n\n{pekko_table.notes(rounds)}",
         "sizing": _table(("", *_SIZING_COLUMNS), _sizing(runs)),
     }
     return _BLOCK.sub(lambda found: f"{found[1]}\n{blocks[found[2]]}\n\n", text)
-
-
-def number(value: float) -> str:
-    """Formats a figure with three significant digits, without an exponent."""
-    rounded = _rounded(value)
-    return f"{rounded:,.0f}" if abs(rounded) >= 100 else f"{rounded:g}"
-
-
-def _rounded(value: float) -> float:
-    return float(f"{value:.3g}")
 
 
 def _setup(runs: Sequence[Run]) -> str:
@@ -213,7 +209,7 @@ def _peer(line: Fields) -> str:
 
 def _advantage(line: Fields, measure: Measure) -> float:
     """Returns the ratio of the two figures as they are printed. Above 1 means that crdtmesh is ahead."""
-    ours, theirs = _rounded(line[measure.subject_field]), _rounded(line[measure.base_field])
+    ours, theirs = rounded(line[measure.subject_field]), rounded(line[measure.base_field])
     return ours / theirs if measure.is_more_better else theirs / ours
 
 
@@ -297,6 +293,16 @@ def _summary(runs: Sequence[Run]) -> Iterator[Sequence[str]]:
             yield title, _peers(plain + compiled), _summary_cell(plain, measure), _summary_cell(compiled, measure)
     title = "A node's memory with a million instances of 490 bytes"
     yield title, "Redis", _memory_cell(runs, PLAIN), _memory_cell(runs, COMPILED)
+
+
+def _pekko_summary(rounds: Sequence[Round]) -> Iterator[Sequence[str]]:
+    """Yields the README's row of the merge, if both systems have a result."""
+    merge = pekko_table.MERGE
+    ours, theirs = pekko_table.median(rounds, merge, OURS), pekko_table.best_of_pekko(rounds, merge)
+    if ours and theirs:
+        standing = _standing([pekko_table.advantage(merge, ours, theirs)])
+        cell = f"{number(ours.value)} vs {number(theirs.value)} s: {standing}"
+        yield "Merging 10,000 counters after a partition", "Pekko Distributed Data, on the JVM", cell, ABSENT
 
 
 def _summary_cell(lines: Sequence[Fields], measure: Measure) -> str:

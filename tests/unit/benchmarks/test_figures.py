@@ -151,6 +151,7 @@ def checkout(tmp_path, monkeypatch):
     (tmp_path / figures.RESULTS).parent.mkdir(parents=True)
     for name, value in {"ROOT": tmp_path, "WORK": tmp_path, "LOG": tmp_path / "log"}.items():
         monkeypatch.setattr(figures, name, value)
+    monkeypatch.setattr(figures, "_compare_with_pekko", lambda *_: [])
     return tmp_path
 
 
