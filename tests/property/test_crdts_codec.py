@@ -498,3 +498,27 @@ def test_context_of_two_intervals_has_its_dots_and_ranks(numbers: tuple[int, ...
 def test_malformed_context_of_two_intervals_is_refused(items: tuple[Any, ...]) -> None:
     with pytest.raises(CodecError):
         _reader_of_two_intervals(*items).context()
+
+
+def _read_context(items: list[Any], used: int) -> tuple[Any, ...] | None:
+    """Returns all that reading a context reveals, or None if it is refused. The ids are not in the table's order."""
+    reader = Reader([FORMAT, b"b" * 16 + b"a" * 16 + b"c" * 16, *items], ReplicaTable())
+    reader._used = used
+    try:
+        context = reader.context()
+    except CodecError:
+        return None
+    ranks = sorted({*range(min(len(context), 8)), *range(len(context))[-1:]})
+    return context.bounds, [reader.dot_at(rank) for rank in ranks], reader._rank_total, reader._at, reader._used
+
+
+@pytest.mark.parametrize("valid", [[0], [2, 0, 0, 4, 1, 1, 0, 0, 0], [3, 1, 0, 2, 1, 0, 0, 0, 0, 2, 0, 7, 0]])
+@pytest.mark.parametrize("used", [0, 3])
+def test_fast_path_for_single_intervals_agrees_with_the_general_reader(valid, used, monkeypatch) -> None:
+    others = (-1, 0, 1, 2, 3, N_MAX - 5, N_MAX - 1, N_MAX, 2**64 - 1, True, False, 0.0, "x", None)
+    cases = [valid, *(valid[:at] for at in range(len(valid)))]
+    cases += [[*valid[:at], other, *valid[at + 1 :]] for at in range(len(valid)) for other in others]
+    fast = [_read_context(items, used) for items in cases]
+    monkeypatch.setattr(Reader, "_context_of_single_intervals", lambda _: None)
+    assert [_read_context(items, used) for items in cases] == fast
+    assert used == 0 or any(fast)

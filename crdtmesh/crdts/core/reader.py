@@ -145,9 +145,11 @@ class Reader:
         if self._seen:
             self._seen = set()
         at, items = self._at, self._items
-        if at < len(items) and items[at] == ONE_DOT:
+        head = items[at] if at < len(items) else None
+        if head == ONE_DOT:
             return self._context_of_one()
-        if (context := self._context_of_two()) is not None:
+        context = self._context_of_two() if head == 1 else self._context_of_single_intervals()
+        if context is not None:
             return context
         intervals: list[tuple[Dot, Dot]] = []
         starts: list[int] = []
@@ -210,7 +212,7 @@ class Reader:
         Returns None, without consuming anything, for any other context and for a malformed context.
         """
         items = self._items[self._at : self._at + 7]
-        if len(items) < 7 or items[0] != 1 or items[2] != 1:
+        if len(items) < 7 or items[2] != 1:
             return None
         for item in items:
             if type(item) is not int or item < 0:
@@ -231,6 +233,45 @@ class Reader:
         self._rank_starts, self._rank_bases = [0, stop - first], [first, second - (stop - first)]
         self._rank_total = stop - first + end - second
         return CausalContext.of_bounds(self.table, [first, stop, second, end])
+
+    def _context_of_single_intervals(self) -> CausalContext | None:
+        """Reads an empty context, or one interval for each of several replicas, as in the row of a shared counter.
+
+        Returns None, without consuming anything, for any other context and for a malformed context.
+        """
+        at, items = self._at, self._items
+        count = items[at] if at < len(items) else None
+        if type(count) is not int or count == 1 or not 0 <= 4 * count < len(items) - at:
+            return None
+        used, rank, before = self._used, 0, b""
+        bounds: list[Dot] = []
+        starts: list[int] = []
+        bases: list[int] = []
+        end = at + 1 + 4 * count
+        for record in range(at + 1, end, 4):
+            place, more, gap, extra = items[record : record + 4]
+            if not (type(place) is type(more) is type(gap) is type(extra) is int):
+                return None
+            if more or gap < 0 or extra < 0 or gap + extra >= N_MAX:
+                return None
+            if not 0 <= place <= used or place >= len(self._replicas):
+                return None
+            replica = self._replicas[place]
+            replica_id = self.table.id_of(replica)
+            if replica_id <= before:
+                return None
+            before = replica_id
+            if place == used:
+                used += 1
+            first: Dot = (replica << DOT_BITS) + 1 + gap
+            bounds += (first, first + extra + 1)
+            starts.append(rank)
+            bases.append(first - rank)
+            rank += extra + 1
+        self._at, self._used = end, used
+        self._rank_starts, self._rank_bases, self._rank_total = starts, bases, rank
+        bounds.sort()  # the intervals of two replicas never overlap
+        return CausalContext.of_bounds(self.table, bounds)
 
     def _intervals(self, base: Dot, intervals: list[tuple[Dot, Dot]], starts: list[int], bases: list[int]) -> None:
         """Read the intervals of a replica, half open."""

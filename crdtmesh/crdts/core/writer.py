@@ -117,7 +117,10 @@ class Writer:
             place = self.place(first >> DOT_BITS)
             self._shifts = [-first, stop - first - second]
             self.integers((1, place, 1, (first & N_MAX) - 1, stop - first - 1, second - stop - 1, end - second - 1))
-        elif bounds and bounds[0] >> DOT_BITS == bounds[-1] >> DOT_BITS:
+        elif not bounds:
+            self._shifts = []
+            self.integer(0)
+        elif bounds[0] >> DOT_BITS == bounds[-1] >> DOT_BITS:
             self.integers((1, *self._intervals(bounds, 0)))
         else:
             self._context_of_replicas(context)
