@@ -1,15 +1,19 @@
 """The pure parts of the comparison with Pekko: its checks, its stored rounds and its table."""
 
+import asyncio
+import contextlib
+from unittest.mock import AsyncMock
+
 import pytest
 
 from benchmarks import peers
 from benchmarks.beside_pekko import __main__ as command
-from benchmarks.beside_pekko import rounds
+from benchmarks.beside_pekko import rounds, runner
 from benchmarks.beside_pekko.ledger import Ledger
 from benchmarks.beside_pekko.node import Call, Load, Sighting
 from benchmarks.beside_pekko.rounds import Round, Series
-from benchmarks.beside_pekko.rows import ROWS, delays_ms, is_level
-from benchmarks.beside_pekko.settings import EARLIER, OURS, PEKKO_DEFAULT, PEKKO_TUNED
+from benchmarks.beside_pekko.rows import QUICK, ROWS, Row, delays_ms, is_level
+from benchmarks.beside_pekko.settings import EARLIER, OURS, PEKKO_DEFAULT, PEKKO_TUNED, Setting
 from benchmarks.figures import pages, pekko_table
 from tests.unit.benchmarks.test_figures import RUN
 
@@ -62,6 +66,26 @@ def test_series_resumes_after_its_stored_rounds_unless_the_code_has_changed(tmp_
 
 def test_round_that_reached_the_limit_is_not_repeated():
     assert not rounds.missing([Round(SERIES, 1, None)], SERIES, 3)
+
+
+async def test_round_that_reaches_the_limit_ends_its_series_and_its_cluster(tmp_path, monkeypatch):
+    path, clusters = tmp_path / "rounds.jsonl", []
+    endless = Series(OURS, "restart", "abc", "a machine")
+
+    def running(*_, **__):
+        clusters.append(AsyncMock())
+        return contextlib.nullcontext(clusters[-1])
+
+    rows = {"restart": Row(lambda *_: asyncio.Event().wait()), "join": Row(AsyncMock(return_value={"time_s": 1}))}
+    monkeypatch.setattr(runner, "ROWS", rows)
+    monkeypatch.setattr(runner, "running", running)
+    monkeypatch.setattr(rounds, "LIMIT_S", 0)
+
+    due = {endless: range(1, 4), SERIES: range(1, 3)}
+    await runner.Runner(Setting(OURS, tmp_path), QUICK, scratch=tmp_path, path=path).run(due)
+
+    assert [None, {"time_s": 1}, {"time_s": 1}] == [each.figures for each in rounds.load(path)]
+    assert 2 == len(clusters)
 
 
 def test_first_round_replaces_only_its_own_series(tmp_path):
