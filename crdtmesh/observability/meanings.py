@@ -309,10 +309,6 @@ actor.topic_moved
     methods, or the messages name their method, or version 0.9.0 has stored them.
   > Check the actor's state. Let the old method handle that topic's messages until its backlog is empty.
 
-actor.expired_entry_restarted
-    An expired entry was emptied for a write while a voter was missing. If that side has extended it, content is lost.
-  > Write such entries at a majority, or use instances with a template's ttl. For rate limiters and caches, nothing.
-
 actor.level_unknown
     A direct update did not wait for its actor's declared level, because this node has no host of it, and lacks voters.
   > If such an update should fail instead, pass `write=` with it.

@@ -1,7 +1,10 @@
 """Expiry at a node without a majority."""
 
+from unittest import mock
+
 import pytest
 
+from crdtmesh.observability import logs
 from crdtmesh.sdk import Context, System, action
 from crdtmesh.testing.cluster.runs import play
 
@@ -17,16 +20,18 @@ class Cart:
         ctx.state.add(item)
 
 
-def warns(test):
-    """Returns whether a node has warned of an entry that it emptied."""
-    run = play(test, [system], 1)
+def is_logged(test):
+    """Returns whether a node has logged an entry that it emptied. That is never a warning."""
+    with mock.patch.object(logs, "event", wraps=logs.event) as event:
+        run = play(test, [system], 1)
     if run.error is not None:
         raise run.error
-    return any("actor.expired_entry_restarted" in str(line) for line in run.log)
+    assert "actor.expired_entry_restarted" not in str(run.log)
+    return any("actor.expired_entry_restarted" in call.args for call in event.call_args_list)
 
 
 @pytest.mark.parametrize("is_partitioned", [False, True])
-def test_expired_counter_starts_again_and_its_node_warns_if_a_voter_may_have_extended_it(is_partitioned):
+def test_expired_counter_starts_again_and_its_node_logs_that_if_a_voter_may_have_extended_it(is_partitioned):
     async def test(cluster):
         client = cluster.client("n1")
         visits = client.counter("shop", "visits", ttl=8)
@@ -38,10 +43,10 @@ def test_expired_counter_starts_again_and_its_node_warns_if_a_voter_may_have_ext
 
         assert 1 == await visits.get()
 
-    assert is_partitioned == warns(test)
+    assert is_partitioned == is_logged(test)
 
 
-def test_node_does_not_warn_of_an_expired_register_that_is_set_again():
+def test_node_does_not_log_an_expired_register_that_is_set_again():
     async def test(cluster):
         client = cluster.client("n1")
         session = client.register("shop", "session", ttl=8)
@@ -52,4 +57,4 @@ def test_node_does_not_warn_of_an_expired_register_that_is_set_again():
 
         assert "new" == await session.get()
 
-    assert not warns(test)
+    assert not is_logged(test)
