@@ -61,6 +61,10 @@ class Worker:
     def work(self, ctx: Context) -> int:
         return 1
 
+    @action
+    def pack(self, ctx: Context, order: Placed) -> None:
+        """Declares a field."""
+
 
 # NEW stands for a name that no earlier round has used.
 COMMANDS = (
@@ -93,6 +97,7 @@ COMMANDS = (
     "calls cancel shop NEW",
     "calls pause --system shop --actor worker",
     "calls resume --system shop --actor worker",
+    "calls ignore-field shop/worker pack count",
     "calls retry --all",
     "calls drop --all",
     "lock shop/NEW-lock -- true",
