@@ -77,7 +77,7 @@ def success_is_kept(facts: Facts) -> Iterator[str]:
 
 
 def join_keeps_the_state(facts: Facts) -> Iterator[str]:
-    """reference/voters.md, "Joining": an actor that asks no majority keeps the writes from before the join."""
+    """operations/joining.md, "Joining": an actor that asks no majority keeps the writes from before the join."""
     join = facts.application.join
     if join is None or not facts.is_lossy:
         return
@@ -142,7 +142,7 @@ def dies_by_its_policy(facts: Facts) -> Iterator[str]:
 
 
 def calls_are_repeated(facts: Facts) -> Iterator[str]:
-    """reference/retries.md, "Nested calls": with `repeat_calls`, the attempt after an exception calls again.
+    """guides/errors.md, "Nested calls in a retry": with `repeat_calls`, the attempt after an exception calls again.
 
     A restart may forget the failed attempts, so this holds only without disruptions. A turn whose state expires
     meanwhile fails as `peer_lost`, as in a crash, so its exception does not count (reference/instance-expiry.md).
@@ -186,7 +186,7 @@ def error_has_a_cause(facts: Facts) -> Iterator[str]:
 
 
 def every_call_runs(facts: Facts) -> Iterator[str]:
-    """reference/retries.md, "Nested calls": equal calls and effects of one turn are separate operations."""
+    """guides/errors.md, "Nested calls in a retry": equal calls and effects of one turn are separate operations."""
     if facts.required > 1:
         is_provable = facts.writes and facts.is_exact and facts.runs and not facts.may_have_ended_since(facts.runs[0])
         applied = facts.commits if is_provable else facts.returned
@@ -212,7 +212,7 @@ def deleted_state_is_unseen(facts: Facts) -> Iterator[str]:
 
 
 def read_runs_again(facts: Facts) -> Iterator[str]:
-    """reference/retries.md, "Nested calls": a call that changed nothing runs again, also behind stateless actors."""
+    """guides/errors.md, "Nested calls in a retry": a call without changes runs again, also behind stateless actors."""
     *fronts, target = facts.chain
     if all(front.actor.kind in STATELESS for front in fronts):
         for step in target.call.steps:

@@ -1,4 +1,4 @@
-"""Checks the order in which an actor's calls start: reference/durable-work.md, "Order"."""
+"""Checks the order in which an actor's calls start: guides/durable-calls.md, "Order"."""
 
 import itertools
 from collections import defaultdict
