@@ -1,6 +1,9 @@
 """A generated service follows the manual on three nodes: a new field, a rollback, the field again, and a restore.
 
 Run by `make e2e`. Jobs book bills by nested calls throughout. A line that ends with a release's name belongs to it.
+
+The manual asks for a named nested call in work that a new field may interrupt. The bills of the first deployment have
+such a name. The later ones have none, so that their ids depend on the field that the rollback ignores.
 """
 
 import asyncio
@@ -24,6 +27,7 @@ from dataclasses import dataclass
 @dataclass
 class Bill:
     number: int
+    name: str
     tip: int = 0  # faulty fixed
 
 @system.actor("ledger", state=dict)
@@ -36,12 +40,13 @@ class Ledger:
 class Cashier:
     @action
     async def charge(self, ctx: Context, bill: Bill) -> None:
-        await ctx.actor("inn", "ledger").book(bill)
+        await ctx.actor("inn", "ledger", operation_id=bill.name).book(bill)
         assert not bill.tip  # faulty
 """
 GO = """
 type bill struct {
     Number int `json:"number"`
+    Name string `json:"name"`
     Tip int `json:"tip"` // faulty fixed
 }
 type booked struct { Numbers []int `json:"numbers"` }
@@ -55,7 +60,7 @@ var ledger = crdtmesh.NewActor("ledger", crdtmesh.Own[booked]).IsolateState().
 var cashier = crdtmesh.NewActor("cashier", crdtmesh.Stateless).
     Handle("charge", func(ctx context.Context, _ *crdtmesh.None, next bill) error {
         turn := crdtmesh.TurnOf(ctx)
-        err := turn.Call(ctx, turn.Actor("ledger"), "book", next, nil)
+        err := turn.Call(ctx, turn.Actor("ledger"), "book", next, nil, crdtmesh.WithOperationID(next.Name))
         if next.Tip > 0 { panic("a tip") } // faulty
         return err
     })
@@ -65,6 +70,7 @@ import { opaque, Stateless } from 'crdtmesh'
 
 const Bill = z.object({
   number: z.int(),
+  name: z.string(),
   tip: z.int().default(0), // faulty fixed
 })
 export const ledger = actor('ledger', opaque(() => ({ numbers: [] as number[] })), {
@@ -72,7 +78,7 @@ export const ledger = actor('ledger', opaque(() => ({ numbers: [] as number[] })
 }, { isolateState: true })
 export const cashier = actor('cashier', Stateless, {
   charge: validated(Bill, async (_, bill, turn) => {
-    await turn.call('ledger', 'book', bill)
+    await turn.call('ledger', 'book', bill, { operationId: bill.name })
     if (bill.tip) throw new Error('a tip') // faulty
   }),
 })
@@ -120,7 +126,7 @@ class Service:
 
     async def charge(self, client, **fields):
         number = next(self._numbers)
-        await client.submit("inn", "cashier", "charge", {"number": number, **fields})
+        await client.submit("inn", "cashier", "charge", {"number": number, "name": "", **fields})
         self.submitted.append(number)
 
     @contextlib.asynccontextmanager
@@ -160,7 +166,7 @@ async def release_and_roll_back(service, node, client):
         return re.search(r"crdtmesh (calls ignore-field .*)", "\n".join((await client.status()).warnings))
 
     await service.deploy("first", node, client)
-    async with service.load(client):
+    async with service.load(client, name="book"):
         await service.deploy("faulty", node, client)
     await service.check_ledger(client)
     async with service.load(client, tip=1):
