@@ -90,6 +90,10 @@ async def test_operator_pauses_and_drops_jobs_while_a_node_is_down(three):
     assert "--actor is empty" in dead.err
     assert dead.out.startswith("dropped 0\nalso matching: 140 waiting;")
     assert "5 of 140" in (await calls("list", "--phase", "waiting", "--limit", "5")).err
+    for selection in ((), ("--phase", "waiting")):
+        listed = json.loads((await calls("list", *selection, "--limit", "5", "--all", "--format", "json")).out)
+        assert 140 <= len(listed["calls"])
+        assert "has_more" not in listed
 
     dropped = json.loads((await calls("drop", "--actor", "post/mail", "--phase", "waiting", "--format", "json")).out)
     assert sorted(job.id for job in jobs) == sorted(dropped["dropped"])
