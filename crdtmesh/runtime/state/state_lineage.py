@@ -203,6 +203,11 @@ class Lineage(NamedTuple):
         held, _ = split_held(self.operations)
         return held is not None and held.has(owner, id_hash(operation_id))
 
+    def has_holds_of(self, owner: bytes) -> bool:
+        """Whether the stored work `owner` has applied any operation id."""
+        held, _ = split_held(self.operations)
+        return held is not None and owner in held.owners()
+
     def holds_all_since(self, since_ms: int) -> bool:
         """Whether every id that unfinished stored work has applied since this time is held."""
         held, _ = split_held(self.operations)

@@ -1,0 +1,171 @@
+"""Work that is retried across `calls ignore-field` makes each of its requests once, or fails visibly."""
+
+from collections import Counter
+from dataclasses import make_dataclass
+from functools import partial
+
+import pytest
+
+from crdtmesh.runtime.turns import held_outboxes
+from crdtmesh.sdk import Context, ORSet, action, listens
+from crdtmesh.wire.gen.crdtmesh.v1.kept_calls_pb2 import IgnoreFieldRequest
+from tests.kinds.shop import booked, retry_dead_letters, shop, simulate
+
+pytestmark = pytest.mark.slow
+
+FINISHED = ["call", "delayed", "sum", "message", "job", "beside named", "nested", "named nested", "forward"]
+REFUSED = ["named", "job of sum", "other target"]
+
+
+def release(*, is_new, fails):
+    """Each way passes the bill to `clerk`, which books the way. The work ends at `gate`, which may fail."""
+    system, _ = shop()
+    bill_class = make_dataclass("Bill", [("way", str), ("cents", int), ("tip", int)][: 2 + is_new])
+
+    @system.actor("cashier", concurrent=True)
+    class Cashier:
+        @action
+        async def charge(self, ctx: Context, bill: bill_class):
+            total = {"way": bill.way, "cents": bill.cents + getattr(bill, "tip", 0)}
+            clerk = ctx.actor("shop", "clerk")
+            match bill.way:
+                case "call" | "sum":
+                    ctx.effect("clerk", "book", bill if bill.way == "call" else total, keep=True)
+                case "delayed":
+                    ctx.effect("clerk", "book", bill, delay=1)
+                case "message":
+                    ctx.broadcast("bills", bill, keep=True)
+                case "job" | "job of sum":
+                    ctx.submit("clerk", "book", bill if bill.way == "job" else total)
+                case "beside named":
+                    ctx.effect("clerk", "book", bill, keep=True)
+                    ctx.effect("mailer", "send", "reminder", delay=1, call_id="reminder")
+                case "named":
+                    ctx.effect("clerk", "book", bill, call_id="bill")
+                case "other target":
+                    ctx.effect("clerk" if is_new else "deputy", "book", bill, keep=True)
+                case "nested":
+                    await clerk.pass_on(bill)
+                    await clerk.pass_on({"way": "second nested"})
+                case "named nested":
+                    await ctx.actor("shop", "clerk", operation_id="bill").pass_on(total)
+                case "clerk" | "single" | "crdt":
+                    return ctx.pipe(bill.way, "pass_to_gate", bill)
+                case "equal pipe":
+                    return ctx.pipe("single", "pass_to_gate", {"way": bill.way})
+                case "late pipe":
+                    assert not fails
+                    return ctx.pipe("single", "pass_to_gate", bill)
+            return ctx.forward("clerk", "pass_to_gate" if bill.way == "forward" else "gate")
+
+    @system.actor("clerk", "deputy", concurrent=True)
+    class Clerk:
+        @action
+        def book(self, ctx: Context, bill: dict) -> None:
+            ctx.effect("account", "book", bill["way"], keep=True)
+
+        @action
+        def pass_on(self, ctx: Context, bill: dict) -> None:
+            ctx.effect("clerk", "book", bill, keep=True)
+
+        @action
+        def pass_to_gate(self, ctx: Context, bill: dict):
+            ctx.effect("clerk", "book", bill, keep=True)
+            return ctx.forward("clerk", "gate")
+
+        @action
+        def gate(self, ctx: Context, bill: dict) -> None:
+            assert not fails
+
+    for name, state in {"single": dict, "crdt": ORSet}.items():
+
+        @system.actor(name, state=state)
+        class Stateful:
+            pass_to_gate = Clerk.pass_to_gate
+
+    @system.actor("listener")
+    class Listener:
+        @listens("bills")
+        def book(self, ctx: Context, bill: dict) -> None:
+            ctx.effect("account", "book", bill["way"], keep=True)
+
+    return system
+
+
+async def ignore(cluster):
+    request = IgnoreFieldRequest(system="shop", actor="cashier", action="charge", field="tip")
+    await cluster.client().unary("Actors.IgnoreField", request, None)
+
+
+async def charge(cluster, ways, *, is_job=False):
+    request = cluster.client().submit if is_job else partial(cluster.client().send, delay=0)
+    for way in ways:
+        await request("shop", "cashier", "charge", {"way": way, "cents": 5, "tip": 1})
+    await cluster.advance(10)
+
+
+async def deploy(cluster, **options):
+    cluster.restart("n1", release(**options))
+    await cluster.recover()
+
+
+async def outcome(cluster):
+    await retry_dead_letters(cluster)
+    await cluster.advance(10)
+    reasons = [each.reason for each in await cluster.client().kept_calls()]
+    assert all("another release" in each for each in reasons), reasons
+    return Counter(await booked(cluster)), len(reasons)
+
+
+ONCE = dict.fromkeys([*FINISHED, *REFUSED, "second nested"], 1)
+
+
+def test_retry_without_the_field_repeats_no_request():
+    async def scenario(cluster):
+        await charge(cluster, FINISHED + REFUSED)
+        await deploy(cluster, is_new=False, fails=False)
+        await ignore(cluster)
+        assert (ONCE, len(REFUSED)) == await outcome(cluster)
+        await deploy(cluster, is_new=True, fails=False)
+        assert (ONCE, 0) == await outcome(cluster)
+
+    simulate(release(is_new=True, fails=True), scenario)
+
+
+def test_retry_with_the_field_repeats_no_request_of_an_attempt_without_it():
+    async def scenario(cluster):
+        await deploy(cluster, is_new=False, fails=True)
+        await ignore(cluster)
+        await charge(cluster, FINISHED + REFUSED)
+        await deploy(cluster, is_new=True, fails=False)
+        assert (ONCE, len(REFUSED)) == await outcome(cluster)
+
+    simulate(release(is_new=True, fails=True), scenario)
+
+
+@pytest.mark.parametrize("is_job", [False, True])
+def test_pipe_without_the_field_fails_if_its_target_may_have_got_another_result(is_job):
+    refused, finished = ["clerk", "single", "crdt"], ["equal pipe", "late pipe"]
+
+    async def scenario(cluster):
+        await charge(cluster, refused + finished, is_job=is_job)
+        await deploy(cluster, is_new=False, fails=False)
+        await ignore(cluster)
+        assert (Counter(refused + finished), len(refused)) == await outcome(cluster)
+        for each in await cluster.dead_letters():
+            await cluster.client().retry_calls(each.id, force=True)
+        assert (Counter(2 * refused + finished), 0) == await outcome(cluster)
+
+    simulate(release(is_new=True, fails=True), scenario)
+
+
+def test_retry_fails_if_a_node_without_signatures_has_stored_the_first_calls(monkeypatch):
+    async def scenario(cluster):
+        with monkeypatch.context() as patch:
+            patch.setattr(held_outboxes, "Answer", lambda payload: held_outboxes.NO_ANSWER)
+            await charge(cluster, ["call"])
+        await deploy(cluster, is_new=False, fails=False)
+        await ignore(cluster)
+        assert ({"call": 1}, 1) == await outcome(cluster)
+
+    simulate(release(is_new=True, fails=True), scenario)
