@@ -285,7 +285,8 @@ def test_copies_that_are_unfinished_when_the_partition_ends_write_nothing():
     assert (["call", "job", "other", "reply"], []) == simulate(system, scenario, count=3)
 
 
-def test_derived_job_id_is_used_again_after_its_result_has_expired():
+@pytest.mark.parametrize("is_by_client", [True, False])
+def test_derived_job_id_is_used_again_after_its_result_has_expired(is_by_client):
     system, sent = shop()
     ids = []
 
@@ -294,6 +295,12 @@ def test_derived_job_id_is_used_again_after_its_result_has_expired():
         @action
         def start(self, ctx: Context) -> None:
             ids.append(ctx.submit("clerk", "charge", result_ttl=5))
+            if not is_by_client:
+                ctx.effect("front", "resubmit", ids[0], delay=15)
+
+        @action
+        def resubmit(self, ctx: Context, job: str) -> None:
+            ctx.submit("clerk", "charge", job_id=job, result_ttl=5)
 
         @action
         async def charge(self, ctx: Context) -> None:
@@ -303,7 +310,8 @@ def test_derived_job_id_is_used_again_after_its_result_has_expired():
     async def scenario(cluster):
         await cluster.client().send("shop", "front", "start", delay=0)
         await cluster.advance(20)
-        await cluster.client().submit("shop", "clerk", "charge", job_id=ids[0], result_ttl=5)
+        if is_by_client:
+            await cluster.client().submit("shop", "clerk", "charge", job_id=ids[0], result_ttl=5)
         return await booked(cluster)
 
     assert ["fee", "fee"] == simulate(system, scenario)
