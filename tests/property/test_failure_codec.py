@@ -34,6 +34,7 @@ def reported(parts, refusals=("", SOLD_OUT, INSUFFICIENT_RIGHTS, TOO_LONG)):
         is_unreadable=st.booleans(),
         status=st.just(b""),  # a raised status travels as a result, and not in the text
         grpc_status=st.just(""),  # `peer_codec` sends it beside the text
+        unknown_field=st.just(""),  # it stays at the host's node
     )
 
 

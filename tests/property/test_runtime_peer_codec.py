@@ -27,6 +27,7 @@ EXTRAS = st.none() | st.builds(
     guard=st.none(),  # not sent to peers, like the three fields before it
     work=st.just(NO_WORK),  # `work_tagging` puts it into the metadata
     is_paced=st.just(False),  # likewise
+    job_seed=st.just(""),  # the host's own node adds it
 )
 CALLS = st.tuples(
     NUMBERS, ADDRESSES, NAMES, NAMES, st.binary(max_size=16), st.integers(min_value=0, max_value=(1 << 32) - 1), EXTRAS
