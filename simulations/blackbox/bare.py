@@ -157,7 +157,9 @@ class BareNode:
     def shown(self) -> list[Any]:
         """Returns the register's value as a new watch and `explain` show it."""
         watches = Watches(self.replica, WatchOptions(), run=self.name)
-        watch = watches.open(Selection(system=SEAT.system, key=SEAT.key), interval_ns=0, now_ns=self._mesh.now_ns)
+        # The key's sibling map has the values that were replaced.
+        selection = Selection(system=SEAT.system, key=SEAT.key, type_name=SEAT.type_name)
+        watch = watches.open(selection, interval_ns=0, now_ns=self._mesh.now_ns)
         for ticket in watches.tick(now_ns=self._mesh.now_ns):
             watches.committed(ticket)
         seen = [event.new for batch in watch.queue for event in batch.resolved().events]

@@ -5,6 +5,8 @@ from dataclasses import replace
 import pytest
 
 from crdtmesh.runtime.durable.cron_schedules import CronSchedules
+from simulations.actors import workload
+from simulations.actors.history import ActorHistory
 from simulations.actors.plan import with_actors
 from simulations.blackbox.promises import chosen
 from simulations.planted.actors import mesh_is_split
@@ -21,7 +23,7 @@ def test_actor_guarantees_hold(seed: int) -> None:
     assert [] == result.failures
 
 
-@pytest.mark.parametrize("seed", [7, 16, 34])
+@pytest.mark.parametrize("seed", [7, 34, 52])
 def test_timers_of_instances_keep_firing_under_faults(seed: int) -> None:
     """Only a successful call creates an instance, so these seeds have plans in which many calls succeed."""
     result = simulate(seed, RunOptions(actors=True, size="small"))
@@ -38,12 +40,15 @@ def test_without_any_fault_each_delayed_call_is_made_once(seed: int) -> None:
     assert 0 == result.reports["actor.made_twice"]
 
 
-def test_every_schedule_occurrence_runs_without_faults() -> None:
+def test_every_schedule_occurrence_runs_without_faults(monkeypatch: pytest.MonkeyPatch) -> None:
     """This also holds if another node was promised a higher ballot and never writes under it."""
+    history = ActorHistory()
+    monkeypatch.setattr(workload, "ActorHistory", lambda: history)
     plan = with_actors(RunPlan(seed=1, nodes=4, faulty_ns=20_000_000_000), ActorPlan(outbox_share=0.5))
-    result = execute(plan)
-    assert [] == result.failures
-    assert result.reports["actor.ticks"] in (19, 20)  # depends on when in its second the schedule is stored
+    assert [] == execute(plan).failures
+    claimed_s = sorted(due_s for _, due_s in history.ticks)
+    assert len(claimed_s) >= 18  # depends on when the schedule is stored, and when the run has settled
+    assert list(range(claimed_s[0], claimed_s[-1] + 1, 2)) == claimed_s
 
 
 def test_claims_are_recorded_if_methods_of_cores_cannot_be_replaced(monkeypatch: pytest.MonkeyPatch) -> None:
