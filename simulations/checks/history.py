@@ -258,10 +258,34 @@ def progress(history: History, finals: Sequence[FinalState]) -> list[str]:
 
 
 def _may_look_expired(history: History, call: Call) -> bool:
-    """Whether an earlier update has given the entry a ttl that can end within a run."""
+    """Whether the call's node had a short ttl of the entry that had ended, and no long ttl.
+
+    The history does not record links, so it cannot show whether the node was returning.
+    """
+    updates = [each for each in history.calls if each.key == call.key and each.events and each is not call]
+    arrived_ns = call.invoked_ns + PROMPT_NS + history.stalled_ns(call.node, call.invoked_ns, call.completed_ns)
+    has_ended_ttl = any(
+        call.event is None or holds(call.visible, event)
+        for each in updates
+        if each.ttl_ms and each.ttl_ms <= TTL_SHORT_MS_MAX
+        if each.invoked_ns + (0 if history.clocks_erred else each.ttl_ms * MILLISECOND_NS) <= arrived_ns
+        for event in each.events
+    )
+    return has_ended_ttl and not _was_extended(history, call, updates)
+
+
+def _was_extended(history: History, call: Call, updates: Sequence[Call]) -> bool:
+    """Whether the call's process had applied or seen a long ttl before the call. Only a deletion could end that ttl."""
+    if any(each.is_deletion for each in updates):
+        return False
+    started_ns = max((at_ns for at_ns, _ in history.runs.get(call.node, []) if at_ns <= call.completed_ns), default=0)
+    extensions = [event for each in updates if each.ttl_ms == TTL_LONG_MS for event in each.events]
     return any(
-        each.key == call.key and each.invoked_ns < call.invoked_ns and 0 < (each.ttl_ms or 0) <= TTL_SHORT_MS_MAX
-        for each in history.calls
+        event == earlier.event or holds(earlier.visible, event)
+        for earlier in updates
+        if earlier.outcome is Outcome.OK and earlier.ran_on == call.node
+        if started_ns <= earlier.invoked_ns and earlier.completed_ns < call.invoked_ns
+        for event in extensions
     )
 
 

@@ -46,6 +46,7 @@ def call(
         completed_ns=at,
         outcome=outcome,
         event=event,
+        events=[] if event is None else [event],
         visible=visible,
         value=value,
         ttl_ms=ttl_ms,
@@ -286,8 +287,8 @@ def test_decrement_may_first_wait_for_the_rights_of_a_node_that_has_just_restart
 
 def test_only_a_write_of_an_entry_that_may_look_expired_waits_for_a_read_and_not_for_long() -> None:
     def is_flagged(*, ttl_ms: int | None, took_s: int) -> bool:
-        first, slow = call(COUNTER, Operation("increment")), call(COUNTER, Operation("increment"))
-        first.ttl_ms = ttl_ms
+        first = call(COUNTER, Operation("increment"), dot=(A, 1), ttl_ms=ttl_ms)
+        slow = call(COUNTER, Operation("increment"), dot=(A, 2), sees={A: 1})
         slow.invoked_ns = 4_000_000_000
         slow.completed_ns = slow.invoked_ns + took_s * 1_000_000_000
         return bool(checkers.progress(History([first, slow]), []))
@@ -296,6 +297,39 @@ def test_only_a_write_of_an_entry_that_may_look_expired_waits_for_a_read_and_not
     assert is_flagged(ttl_ms=1_000, took_s=7)
     assert is_flagged(ttl_ms=86_400_000, took_s=2)
     assert is_flagged(ttl_ms=None, took_s=2)
+
+
+def is_wait_excused(*earlier: Call, sees: Mapping[bytes, int], **facts) -> bool:
+    slow = call(SET, Operation("add", ("z",)), dot=(A, 9), sees=sees, at=4_000_000_000)
+    slow.completed_ns += 3_000_000_000
+    return not checkers.progress(History([*earlier, slow], **facts), [])
+
+
+def test_write_may_not_wait_for_a_short_ttl_that_its_node_does_not_have() -> None:
+    elsewhere = call(SET, Operation("add", ("a",)), dot=(B, 1), node="n2", ttl_ms=1)
+    refused = call(SET, Operation("add", ("a",)), outcome=Outcome.FAILED, ttl_ms=1)
+    assert is_wait_excused(elsewhere, sees={B: 1})
+    assert not is_wait_excused(elsewhere, sees={})
+    assert not is_wait_excused(refused, sees={})
+
+
+def test_write_may_not_wait_before_a_ttl_has_ended_unless_a_clock_erred() -> None:
+    recent = call(SET, Operation("add", ("a",)), dot=(A, 1), ttl_ms=3_000, at=3_000_000_000)
+    assert not is_wait_excused(recent, sees={A: 1})
+    assert is_wait_excused(recent, sees={A: 1}, clocks_erred=True)
+
+
+def test_write_may_not_wait_once_its_process_has_seen_a_long_ttl() -> None:
+    short = call(SET, Operation("add", ("a",)), dot=(A, 1), ttl_ms=1)
+    here = call(SET, Operation("add", ("b",)), dot=(A, 2), ttl_ms=TTL_LONG_MS, at=1)
+    elsewhere = call(SET, Operation("add", ("b",)), dot=(B, 1), node="n2", ttl_ms=TTL_LONG_MS, at=1)
+    witness = call(SET, Operation("add", ("c",)), dot=(A, 2), sees={A: 1, B: 1}, at=2)
+    deletion = replace(call(SET, Operation("clear"), dot=(A, 3), at=3), is_deletion=True)
+    assert not is_wait_excused(short, here, sees={A: 2})
+    assert not is_wait_excused(short, elsewhere, witness, sees={A: 2, B: 1})
+    assert is_wait_excused(short, elsewhere, sees={A: 1, B: 1})  # the read has brought the long ttl
+    assert is_wait_excused(short, here, sees={A: 2}, runs={"n1": [(0, 2), (3, None)]})
+    assert is_wait_excused(short, here, deletion, sees={A: 3})
 
 
 def test_queues_are_empty_after_quiet_and_no_identity_is_invented() -> None:
