@@ -184,6 +184,7 @@ async def test_calls_that_are_queued_after_a_deletion_do_not_start(kit_of):
         clicks = asyncio.gather(*[call(kit, "close", "waits") for _ in range(3)], return_exceptions=True)
         while "close" not in shop.seen:  # noqa: ASYNC110 - all calls are sent in the same loop iteration
             await asyncio.sleep(0)
+        await kit.invoke("shop", "warehouse", "ship", [])  # on a busy machine, the later clicks are still in transit
         shop.gate.set()
         _, *later = await clicks
         assert ["undone", "undone"] == [error.code for error in later]
