@@ -440,7 +440,7 @@ def read_repair(reader: Reader) -> Repair:
 
 def read_entries(reader: Reader, names: NameReader) -> tuple[EntryState, ...]:
     """Reads the list of entries that `write_entries` wrote."""
-    return tuple(_read_entry(reader, names) for _ in range(reader.count()))
+    return tuple([_read_entry(reader, names) for _ in range(reader.count())])
 
 
 def _read_entry(reader: Reader, names: NameReader) -> EntryState:

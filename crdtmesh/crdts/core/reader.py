@@ -148,6 +148,10 @@ class Reader:
         head = items[at] if at < len(items) else None
         if head == ONE_DOT:
             return self._context_of_one()
+        if head == 0 and type(head) is int:  # each entry of a repair has a context that is usually empty
+            self._at = at + 1
+            self._rank_total = 0
+            return CausalContext(self.table)
         context = self._context_of_two() if head == 1 else self._context_of_single_intervals()
         if context is not None:
             return context
@@ -235,13 +239,13 @@ class Reader:
         return CausalContext.of_bounds(self.table, [first, stop, second, end])
 
     def _context_of_single_intervals(self) -> CausalContext | None:
-        """Reads an empty context, or one interval for each of several replicas, as in the row of a shared counter.
+        """Reads one interval for each of several replicas, as in the row of a shared counter.
 
         Returns None, without consuming anything, for any other context and for a malformed context.
         """
         at, items = self._at, self._items
         count = items[at] if at < len(items) else None
-        if type(count) is not int or count == 1 or not 0 <= 4 * count < len(items) - at:
+        if type(count) is not int or count < 2 or 4 * count >= len(items) - at:
             return None
         used, rank, before = self._used, 0, b""
         bounds: list[Dot] = []

@@ -88,6 +88,7 @@ class RepairSession:
         "_missing",
         "_missing_walk",
         "_next_chunk",
+        "_no_dots",
         "_options",
         "_queue",
         "_queued",
@@ -123,6 +124,7 @@ class RepairSession:
         self._wants_back = wants_back
         self._options: Final = options
         self._base = CausalContext(shard.table)
+        self._no_dots: Final = CausalContext(shard.table)
         self._seen = theirs if only is None or events is None else shard.known.difference(events)
         self._dots: dict[int, Runs] = {}
         self._sent: set[int] = set()
@@ -245,7 +247,8 @@ class RepairSession:
         spans: dict[tuple[Dot, Dot], None] = {}
         size = self.chunk_work = 0
         limit = self._chunk_bytes
-        while self._queue and max(size, self.bytes_for(self.chunk_work)) < limit:
+        work_max = ENTRIES_PER_SHARD_MAX if self._options is None else self._options.step_entries
+        while self._queue and size < limit and self.chunk_work < work_max:
             number = self._queue.popleft()
             if number in self._sent or number in numbers or not self.shard.entries.is_taken(number):
                 continue
@@ -262,9 +265,10 @@ class RepairSession:
                 self._sent.update(together)
                 spans.clear()
                 continue
-            numbers.update(dict.fromkeys(together))
             size += cost
-            self.chunk_work += sum([self._work(each) for each in together])
+            for each in together:
+                numbers[each] = None
+                self.chunk_work += self._work(each)
         return list(numbers), list(spans)
 
     def _work(self, number: int) -> int:
@@ -279,6 +283,8 @@ class RepairSession:
 
         They must be sent in one message. Stops once they are too many, or exceed `REPAIR_BYTES_MAX`.
         """
+        if not self.shard.spans and (cost := self._cost(number)) <= REPAIR_BYTES_MAX:
+            return [number], cost
         found = {number: None}
         waiting = [number]
         counted: list[int] = []
@@ -342,7 +348,7 @@ class RepairSession:
     def _has_large_entry(self, numbers: Sequence[int]) -> bool:
         """Returns True if one of these entries is large, so that the chunk must be encoded in a thread."""
         options = self._options
-        return options is not None and any(options.is_large(self._length(number)) for number in numbers)
+        return options is not None and options.is_large(max(map(self._length, numbers), default=0))
 
     def _length(self, number: int) -> int:
         row = self.shard.entries.packed(number)
@@ -374,9 +380,14 @@ class RepairSession:
         A dot is known but not applied if this replica saw it only in the causal context of another event.
         """
         shard = self.shard
+        runs = self._dots.get(number, ())
+        if len(runs) == 1:  # the usual entry has one missing event
+            [(first, last)] = runs
+            if covers(shard.applied, first, last):
+                return CausalContext.of_bounds(shard.table, [first, last + 1]), self._no_dots
         context = CausalContext(shard.table)
         unapplied = CausalContext(shard.table)
-        for first, last in self._dots.get(number, ()):
+        for first, last in runs:
             context.add_run(first, last)
             if not covers(shard.applied, first, last):
                 run = CausalContext.of_bounds(shard.table, [first, last + 1])
