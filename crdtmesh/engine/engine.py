@@ -61,7 +61,7 @@ from crdtmesh.runtime.runtime import Runtime
 
 _LOG: Final = logging.getLogger(__name__)
 
-LINGER_NS_MAX: Final = 20_000_000
+LINGER_NS_MAX: Final = 50_000_000
 """How long a commit that nobody awaits may wait for a busy actor's next turns; see `runtime.turns.shared_commits`."""
 
 BATCHING_ABOVE: Final = 8
@@ -554,6 +554,7 @@ class Engine:
         until_ns = min(until_ns, self._flushed_ns + LINGER_NS_MAX)
         if until_ns <= now_ns or self._flushed or self._tickets.are_awaited or self.replica.owes_peers:
             return False
+        self._send_all(self.replica.take_payloads())
         self._replica_events()
         self.watches.deliver()
         self._deliver(self.runtime.take_outgoing())

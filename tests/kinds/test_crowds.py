@@ -5,6 +5,7 @@ from unittest import mock
 
 import pytest
 
+from crdtmesh.engine.engine import LINGER_NS_MAX
 from crdtmesh.sdk import Context, System, action, listens
 from crdtmesh.testing.cluster.world.shapes import PathShape
 from tests.applications.machines import simulate
@@ -85,3 +86,27 @@ def test_busy_actor_shares_its_commits_unless_a_client_waits():
         assert 200 == await cluster.client("n1").actor(Ledger, "ledger").count()
 
     simulate(scenario, system, nodes=1)
+
+
+def test_busy_actor_does_not_delay_the_quorum_writes_of_a_peer():
+    async def longest_write_s(cluster):
+        """Writes at both nodes, because either may own the actor. Returns virtual time."""
+        loop, times_s = asyncio.get_running_loop(), []
+        for name in 3 * cluster.names:
+            await cluster.wait(0.013)
+            start_s = loop.time()
+            await cluster.client(name).counter("shop", "visits", write="majority").increment()
+            times_s.append(loop.time() - start_s)
+        return max(times_s)
+
+    async def scenario(cluster):
+        client = cluster.client("n1")
+        await client.actor(Ledger, "ledger").count()
+        await client.pause_calls("shop", "ledger")
+        await asyncio.gather(*[client.publish("shop", "payments", keep=True) for _ in range(400)])
+        usual_s = await longest_write_s(cluster)
+        await client.resume_calls("shop", "ledger")
+        assert await longest_write_s(cluster) < usual_s + LINGER_NS_MAX / 1e9 / 4
+        assert 0 < (await client.state.get("shop", "ledger")).value["count"] < 400
+
+    simulate(scenario, system, nodes=2)
