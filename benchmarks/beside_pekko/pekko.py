@@ -28,6 +28,8 @@ _REPLY_BYTES_MAX: Final = 64 * 1024 * 1024
 _JVM_OPTIONS: Final = ("--add-opens=java.base/sun.nio.ch=ALL-UNNAMED", "--add-opens=java.base/java.nio=ALL-UNNAMED")
 _TUNED_JVM_OPTIONS: Final = ("-XX:+UseParallelGC", "-Xms1g")
 _TUNED_SETTINGS: Final = {
+    # The timer that sends deltas visits every key that was ever changed, which starves a node with 100,000 keys.
+    "pekko.cluster.distributed-data.delta-crdt.enabled": "off",
     "pekko.cluster.distributed-data.gossip-interval": "1s",
     "pekko.cluster.distributed-data.notify-subscribers-interval": "10ms",
     "pekko.cluster.distributed-data.max-delta-elements": 10_000,

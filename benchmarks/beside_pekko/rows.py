@@ -25,8 +25,11 @@ _VOLATILE: Final = "volatile-"
 _MERGED: Final = "merged-"
 _SET: Final = "set"
 
+# Each round trip of Pekko's writes waits behind its gossip, which takes long with many keys.
+_FILL_IN_FLIGHT: Final = 1_000
+
 # A JVM's rate is level once the median of this many samples exceeds that of the samples before them by little.
-_LEVEL_SAMPLES: Final = 3
+_LEVEL_SAMPLES: Final = 5
 _LEVEL_GROWTH_MAX: Final = 1.03
 
 
@@ -145,7 +148,8 @@ async def _set_addition(cluster: Cluster, sizes: Sizes) -> Figures:
 async def _fill(cluster: Cluster, keys: int) -> None:
     """Creates the counters, unless an earlier round has done so."""
     if len(cluster.ledger.values(_MERGED)) < keys:
-        await cluster.apply(cluster.nodes[0], Load(_MERGED, keys, count_max=keys, level=cluster.setting.fill_level))
+        load = Load(_MERGED, keys, in_flight=_FILL_IN_FLIGHT, count_max=keys, level=cluster.setting.fill_level)
+        await cluster.apply(cluster.nodes[0], load)
         await cluster.converged(_MERGED, cluster.nodes)
         await cluster.settled()
 

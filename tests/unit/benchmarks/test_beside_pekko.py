@@ -42,7 +42,7 @@ def test_ledger_adds_whole_and_partial_rotations_of_several_loads():
 
 @pytest.mark.parametrize(
     ("rates", "expected"),
-    [([9] * 5, False), ([9] * 6, True), ([1, 2, 3, 4, 5, 6], False), ([1, 9, 9, 9, 9, 20, 8], True)],
+    [([9] * 9, False), ([9] * 10, True), (list(range(1, 11)), False), ([1, *[9] * 8, 20, 8], True)],
 )
 def test_rate_is_level_once_its_median_has_stopped_rising(rates, expected):
     assert expected == is_level(rates)
