@@ -109,8 +109,18 @@ HEADLINES: Final = (
     ("The same with `fast_failover`", "writer_partition_fast", PAUSE),
     ("Their pause after a process freezes", "writer_silence", PAUSE),
 )
-# The README shows these headlines, and the memory of many instances.
-_SUMMARY_CASES: Final = ("own_node_synced_call", "shared_map_calls", "increments", "dramatiq_jobs", "writer_partition")
+# The README's rows: the main job, and one row each for actors and jobs.
+_PEKKO_SUMMARY: Final = (
+    ("Merging 10,000 counters after a partition", pekko_table.MERGE, " s"),
+    ("Until a write is visible on both other nodes", pekko_table.VISIBLE, " ms"),
+    ("Durable increments, 64 in flight", pekko_table.DURABLE_RATE, "/s"),
+    ("A lone durable increment", pekko_table.DURABLE_LATENCY, " ms"),
+    ("Increments without durability, 64 in flight", pekko_table.VOLATILE_RATE, "/s"),
+)
+_SUMMARY: Final = (
+    ("Actor calls that change a map of 10,000 products, 64 in flight", "shared_map_calls", RATE),
+    ("Jobs on one node, 64 in flight", "dramatiq_jobs", RATE),
+)
 _SIZING_ROWS: Final = {
     "memory": "Resident memory, MB",
     "disk": "Disk, MB",
@@ -167,7 +177,7 @@ def rendered(text: str, runs: Sequence[Run], rounds: Sequence[Round] = ()) -> st
             ("State", "Calls per second, 64 in flight", "Median latency, ms, one in flight"), _large_states(runs)
         ),
         "headlines": headlines,
-        "summary": _table(("Measurement", "Best peer", "Plain vs the peer", "Compiled vs the peer"), summary),
+        "summary": _table(("Measurement", "crdtmesh", "Best peer", "crdtmesh is"), summary),
         "pekko": f"{_table(pekko_table.heads(rounds), pekko_table.lines(rounds))}\n\n{pekko_table.notes(rounds)}",
         "sizing": _table(("", *_SIZING_COLUMNS), _sizing(runs)),
     }
@@ -284,41 +294,25 @@ def _headlines(runs: Sequence[Run]) -> Iterator[Sequence[str]]:
     yield f"A node's resident memory with {_HEADLINE_KEYS}", size, "", "", str(len(sizes_mb) or "")
 
 
-def _summary(runs: Sequence[Run]) -> Iterator[Sequence[str]]:
-    """Yields the README's rows. Each kind of cores is compared with the peer of its own runs."""
-    for title, case, measure in HEADLINES:
-        if case in _SUMMARY_CASES:
-            plain = _best_peers(runs, case, measure, PLAIN)
-            compiled = _best_peers(runs, case, measure, COMPILED)
-            yield title, _peers(plain + compiled), _summary_cell(plain, measure), _summary_cell(compiled, measure)
-    title = "A node's memory with a million instances of 490 bytes"
-    yield title, "Redis", _memory_cell(runs, PLAIN), _memory_cell(runs, COMPILED)
-
-
 def _pekko_summary(rounds: Sequence[Round]) -> Iterator[Sequence[str]]:
-    """Yields the README's row of the merge, if both systems have a result."""
-    merge = pekko_table.MERGE
-    ours, theirs = pekko_table.median(rounds, merge, OURS), pekko_table.best_of_pekko(rounds, merge)
-    if ours and theirs:
-        standing = _standing([pekko_table.advantage(merge, ours, theirs)])
-        cell = f"{number(ours.value)} vs {number(theirs.value)} s: {standing}"
-        yield "Merging 10,000 counters after a partition", "Pekko Distributed Data, on the JVM", cell, ABSENT
+    """Yields the README's rows of replication, for which both systems have a result."""
+    for title, figure, unit in _PEKKO_SUMMARY:
+        ours, theirs = pekko_table.median(rounds, figure, OURS), pekko_table.best_of_pekko(rounds, figure)
+        if ours and theirs:
+            verdict = _verdict([pekko_table.advantage(figure, ours, theirs)])
+            yield title, number(ours.value) + unit, f"Pekko: {number(theirs.value)}{unit}", verdict
 
 
-def _summary_cell(lines: Sequence[Fields], measure: Measure) -> str:
-    """Formats the figures of the median run, and says who is ahead."""
-    if not lines:
-        return ABSENT
-    ranked = sorted(lines, key=partial(_advantage, measure=measure))
-    median = ranked[(len(ranked) - 1) // 2]
-    standing = _standing([_advantage(line, measure) for line in lines])
-    return f"{number(median[measure.subject_field])} vs {number(median[measure.base_field])}{measure.unit}: {standing}"
-
-
-def _memory_cell(runs: Sequence[Run], cores: str) -> str:
-    ours = _readings(runs, "large_volume", "orders", cores).get("memory")
-    theirs = _readings(runs, "large_volume", "redis_orders", cores).get("memory")
-    return f"{number(ours)} vs {number(theirs)} MB: {_standing([theirs / ours])}" if ours and theirs else ABSENT
+def _summary(runs: Sequence[Run]) -> Iterator[Sequence[str]]:
+    """Yields the README's other rows, each from the median run with plain cores."""
+    for title, case, measure in _SUMMARY:
+        ranked = sorted(_best_peers(runs, case, measure, PLAIN), key=partial(_advantage, measure=measure))
+        if not ranked:
+            yield title, ABSENT, "", ""
+            continue
+        median = ranked[(len(ranked) - 1) // 2]
+        ours, theirs = (number(median[field]) + measure.unit for field in (measure.subject_field, measure.base_field))
+        yield title, ours, f"{_peer(median)}: {theirs}", _verdict([_advantage(line, measure) for line in ranked])
 
 
 def _sizing(runs: Sequence[Run]) -> Iterator[Sequence[str]]:
@@ -327,8 +321,8 @@ def _sizing(runs: Sequence[Run]) -> Iterator[Sequence[str]]:
         yield title, *(number(column[name]) if name in column else "" for column in columns)
 
 
-def _readings(runs: Sequence[Run], step: str, case: str, cores: str = COMPILED) -> dict[str, float]:
-    lines = _lines([run for run in runs if run.step == step], case, cores)
+def _readings(runs: Sequence[Run], step: str, case: str) -> dict[str, float]:
+    lines = _lines([run for run in runs if run.step == step], case)
     return {line["subject"]: line["subject_rate"] for line in lines}
 
 

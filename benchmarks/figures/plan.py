@@ -11,7 +11,7 @@ COMPILED: Final = "compiled"
 PLAIN: Final = "plain"
 
 HEADLINE_RUNS: Final = 3
-"""How often the steps of the README's figures run, because rounds on the same processes hide most of the variation."""
+"""How often the steps of the headlines run, because rounds on the same processes hide most of the variation."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,17 +76,17 @@ def _in_readme(step: Step) -> Step:
 
 # The most important come first, because a run with a budget may not reach the last steps.
 STEPS: Final = (
-    _in_readme(_headline(_actor_calls("own_node", actor_calls.OWN_NODE))),
+    _headline(_actor_calls("own_node", actor_calls.OWN_NODE)),
     _in_readme(_headline(_actor_calls("shared_actors", "three_nodes"))),
     _actor_calls("actors", actor_calls.OURS),
-    _in_readme(_headline(_key_value("increments"))),
+    _headline(_key_value("increments")),
     _headline(_key_value("batch_increments")),
     _key_value("reads"),
     _key_value("compare_and_set"),
     _in_readme(_headline(Step("jobs", "other_systems", ("dramatiq_jobs",), peers.DRAMATIQ))),
     _failover("writer_crash", peers.ETCD),
     _headline(_partition("writer_partition_fast")),
-    _in_readme(_headline(_partition("writer_partition"))),
+    _headline(_partition("writer_partition")),
     _headline(_failover("writer_silence", peers.ETCD)),
     _headline(Step("small_memory", "scale", ("node_memory_bytes",), keys=50_000)),
     Step("memory", "scale", ("node_memory_bytes",), keys=500_000),
@@ -101,5 +101,5 @@ STEPS: Final = (
     Step("convergence", "convergence", ("three",), seconds=0.6),
     Step("scale", "scale", ("restart", "join"), pairs=1, seconds=0.6),
     Step("volume", "volume", volume.CASES, (*peers.REDIS, *peers.ETCD), keys=100_000),
-    _in_readme(Step("large_volume", "volume", ("orders", "redis_orders"), peers.REDIS, keys=1_000_000)),
+    Step("large_volume", "volume", ("orders", "redis_orders"), peers.REDIS, keys=1_000_000),
 )

@@ -124,7 +124,7 @@ def test_readme_shows_the_merge_once_both_systems_have_a_result():
     ours, theirs = series_of(OURS, "merge_few", 1.5), series_of(PEKKO_TUNED, "merge_few", 3)
 
     assert "Pekko" not in block("summary", ours)
-    assert "| 1.5 vs 3 s: ahead |" in block("summary", ours, theirs)
+    assert "| 1.5 s | Pekko: 3 s | ahead by a factor of 2.0 |" in block("summary", ours, theirs)
 
 
 def test_every_row_is_published():

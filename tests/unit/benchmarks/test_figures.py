@@ -90,21 +90,21 @@ def test_headlines_end_with_the_memory():
     assert "| A node's resident memory with 50,000 keys | 180 MB |" in block("headlines", [memory])
 
 
-def test_sizing_table_and_summary_show_a_million_orders_beside_redis():
+def test_sizing_table_shows_a_million_orders_beside_redis():
     memory = {"subject": "memory", "subject_rate": 1200}
     run = run_of("orders", memory, memory | {"case": "redis_orders", "subject_rate": 600})
     runs = [dataclasses.replace(run, step="large_volume")]
 
     assert "| Resident memory, MB |  |  |  |  | 1,200 | 600 |" in block("sizing", runs)
-    assert "| Redis | not measured | 1,200 vs 600 MB: behind |" in block("summary", runs)
 
 
-def test_summary_shows_the_median_run_of_each_installation():
-    runs = [run_of("dramatiq_jobs", {"base_rate": rate}) for rate in (4100, 6150, 5000)]
+def test_summary_shows_the_median_run_with_plain_cores():
+    runs = [run_of("dramatiq_jobs", {"base_rate": rate}, cores="plain") for rate in (4100, 6150, 5000)]
     runs = [dataclasses.replace(run, number=number) for number, run in enumerate(runs, 1)]
-    runs.append(run_of("dramatiq_jobs", {"subject_rate": 2200}, cores="plain"))
+    runs.append(run_of("dramatiq_jobs", {"subject_rate": 2200}))
 
-    assert "| Dramatiq | 2,200 vs 2,000/s: level | 12,300 vs 5,000/s: ahead |" in block("summary", runs)
+    assert "| 12,300/s | Dramatiq: 5,000/s | ahead by a factor of 2.0 to 3.0 |" in block("summary", runs)
+    assert "64 in flight | not measured |" in block("summary", runs)
 
 
 def test_large_state_is_shown_as_a_multiple_of_the_small_one():
@@ -122,11 +122,12 @@ def test_run_of_another_commit_is_named():
 
 @pytest.mark.parametrize("page", pages.PAGES, ids=str)
 def test_rendering_replaces_only_the_blocks(page):
+    runs = [RUN, dataclasses.replace(RUN, cores="plain")]
     text = (ROOT / page).read_text()
-    once = pages.rendered(text, [RUN])
+    once = pages.rendered(text, runs)
 
     assert "12,300" in once
-    assert once == pages.rendered(once, [RUN])
+    assert once == pages.rendered(once, runs)
     assert text.partition("<!--")[0] == once.partition("<!--")[0]
     assert text.rpartition("-->")[2] == once.rpartition("-->")[2]
 
