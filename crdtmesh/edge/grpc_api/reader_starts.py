@@ -12,9 +12,12 @@ GROUP_SIZE: Final = 50
 
 PAUSE_S: Final = 0.1
 
-# A burst is more than a group within this time, and is over when at most this many readers arrive in a pause.
+# A burst is more than a group within this time.
 _BURST_S: Final = 0.5
-_QUIET_ARRIVALS_MAX: Final = 2
+
+# A burst is over when at most this many readers arrive in a pause. That is more than a node can keep starting, because
+# otherwise steady arrivals would prolong a burst forever, and each new subscription would miss its first seconds.
+_QUIET_ARRIVALS_MAX: Final = GROUP_SIZE // 2
 
 WAIT_S_MAX: Final = 4.0
 """A reader that has waited for this long starts in any case, so that steady arrivals cannot hold it back."""

@@ -34,6 +34,14 @@ async def test_reader_that_has_waited_too_long_starts_although_others_keep_arriv
     assert len(readers) == await started_after_a_pause(starts, readers)
 
 
+async def test_steady_arrivals_after_a_burst_start_at_the_next_pause():
+    starts = ReaderStarts()
+    await started_after_a_pause(starts, await arrive(starts, GROUP_SIZE + 10))
+
+    for _ in range(3):
+        assert 10 == await started_after_a_pause(starts, await arrive(starts, 10))
+
+
 async def test_publication_first_starts_the_readers_of_its_topic():
     starts = ReaderStarts()
     *_, other, reader = await arrive(starts, GROUP_SIZE + 2)
