@@ -8,7 +8,7 @@ import pytest
 from crdtmesh.engine.engine import LINGER_NS_MAX
 from crdtmesh.sdk import Context, System, action, listens
 from crdtmesh.testing.cluster.world.shapes import PathShape
-from tests.applications.machines import simulate
+from tests.applications.machines import outcome, simulate
 
 pytestmark = pytest.mark.slow
 
@@ -60,6 +60,22 @@ def test_many_uncontended_registers_are_written_over_a_long_link():
         cluster.delay_links(100)
         swaps = await asyncio.gather(*[state.swap("shop", f"s{number}", 1, timeout=2) for number in range(500)])
         assert {None} == {swap.previous for swap in swaps}
+
+    simulate(scenario, system)
+
+
+def test_queued_claims_without_a_majority_fail_together_and_later_ones_survive_the_partition():
+    async def scenario(cluster):
+        state = cluster.client("n1").state
+        await state.swap("shop", "warm", 1)
+        cluster.partition("n1")
+        early = asyncio.gather(*[outcome(state.swap("shop", f"s{number}", 1)) for number in range(200)])
+        await cluster.wait(4.9)
+        late = asyncio.ensure_future(state.swap("shop", "late", 1))
+        await cluster.wait(0.5)
+        cluster.heal()
+        assert all("no majority" in str(error) for error in await early)
+        assert None is (await late).previous
 
     simulate(scenario, system)
 
