@@ -150,7 +150,7 @@ TARGETS: Final = (
     Target(
         "ancestry",
         ("crdtmesh.runtime.state.ancestry", "crdtmesh.runtime.messaging.message_blocks"),
-        lambda: [b"call\x1f\x1e" + b"ab" * 22, b"1a2da20966d-j" + b"0" * 27, bytes(28), bytes(20) + b"\xff" * 23],
+        lambda: [b"call\x1f\x1e" + b"ab" * 22, b"1" * 19 + b"-j" + b"0" * 27, bytes(28), bytes(20) + b"\xff" * 23],
         _ancestry,
     ),
     Target(

@@ -318,6 +318,41 @@ def test_derived_job_id_is_used_again_after_its_result_has_expired(is_by_client)
     assert ["receipt", "receipt"] == sent
 
 
+@pytest.mark.parametrize("source", ["state", "reply"])
+def test_derived_job_id_is_used_again_by_its_own_chain_from_a_state_or_reply(source):
+    system, sent = shop()
+
+    @system.actor("front")
+    class Front:
+        @action
+        def start(self, ctx: Context) -> None:
+            job = ctx.submit("mailer", "send", "report", result_ttl=5)
+            ctx.effect("desk", "save", job, keep=True)
+            ctx.effect("desk" if source == "state" else "front", "resubmit", delay=15)
+
+        @action
+        async def resubmit(self, ctx: Context) -> None:
+            saved = await ctx.actor("shop", "desk").get()
+            ctx.submit("mailer", "send", "second report", job_id=saved["job"])
+
+    @system.actor("desk", state=dict)
+    class Desk:
+        @action
+        def save(self, ctx: Context, job: str) -> None:
+            ctx.state["job"] = job
+
+        @action
+        def resubmit(self, ctx: Context) -> None:
+            ctx.submit("mailer", "send", "second report", job_id=ctx.state["job"])
+
+    async def scenario(cluster):
+        await cluster.client().send("shop", "front", "start", delay=0)
+        await cluster.advance(30)
+
+    simulate(system, scenario)
+    assert ["report", "second report"] == sent
+
+
 @pytest.mark.parametrize("state", [dict, ORSet])
 def test_operation_id_is_used_again_for_a_call_with_a_fixed_time_in_the_past(state):
     system, _ = shop()

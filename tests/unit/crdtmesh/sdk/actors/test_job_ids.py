@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from crdtmesh.runtime.durable.jobs.records import call_key_of
+from crdtmesh.runtime.state.ancestry import Parent
 from crdtmesh.runtime.turns.task_pins import pin_of
 from crdtmesh.sdk import Context
 from crdtmesh.sdk.actors.job_ids import JobIds
@@ -25,7 +26,8 @@ def test_ids_match_the_vectors(vector):
 
 
 def test_copies_of_a_job_share_their_pin_but_a_job_that_is_named_after_it_does_not():
-    job = VECTORS[0]["jobs"][0]["id"]
+    seed = Parent(bytes(8), born_ms=1).job_seed("turn")
+    job = JobIds(seed, {}).of(0, ActorRef("shop", "mailer"), "send", b"")
 
     assert pin_of(call_key_of(job, 1)) == pin_of(call_key_of(job, 2))
     assert pin_of(call_key_of(job, 1)) != pin_of(call_key_of(f"mail-{job}", 1))
