@@ -332,24 +332,62 @@ def test_derived_job_id_is_used_again_by_its_own_chain_from_a_state_or_reply(sou
 
         @action
         async def resubmit(self, ctx: Context) -> None:
-            saved = await ctx.actor("shop", "desk").get()
-            ctx.submit("mailer", "send", "second report", job_id=saved["job"])
+            ctx.submit("mailer", "send", "second report", job_id=await ctx.actor("shop", "desk").job())
 
-    @system.actor("desk", state=dict)
+    @system.actor("desk", state=ORSet)
     class Desk:
         @action
         def save(self, ctx: Context, job: str) -> None:
-            ctx.state["job"] = job
+            ctx.state.add(job)
+
+        @action
+        def job(self, ctx: Context) -> str:
+            return min(ctx.state)
 
         @action
         def resubmit(self, ctx: Context) -> None:
-            ctx.submit("mailer", "send", "second report", job_id=ctx.state["job"])
+            ctx.submit("mailer", "send", "second report", job_id=min(ctx.state))
 
     async def scenario(cluster):
         await cluster.client().send("shop", "front", "start", delay=0)
         await cluster.advance(30)
 
     simulate(system, scenario)
+    assert ["report", "second report"] == sent
+
+
+@pytest.mark.parametrize("delay", [None, pytest.param(40, marks=pytest.mark.long)])
+def test_job_that_reuses_a_derived_id_survives_the_return_of_an_unfinished_copy(delay):
+    """Without a delay, the two jobs have the same call entry."""
+    system, sent = shop()
+    ids, is_late = [], []
+
+    @system.actor("clerk")
+    class Clerk:
+        @action
+        def start(self, ctx: Context) -> None:
+            ids.append(ctx.submit("clerk", "work", "report", result_ttl=2))
+
+        @action
+        def work(self, ctx: Context, text: str) -> None:
+            if not is_late and (ctx.node_name == "n1" or text == "second report"):
+                raise RetryAfter(2)
+            sent.append(text)
+
+    async def scenario(cluster):
+        await cluster.client("n1").send("shop", "clerk", "start", delay=5)
+        await wait(1)
+        cluster.partition("n1")
+        await wait(25)
+        assert 2 == len(ids)
+        await cluster.client("n2").submit("shop", "clerk", "work", "second report", job_id=ids[0], delay=delay)
+        cluster.heal()
+        await wait(12)
+        is_late.append(True)
+        await cluster.advance(40)
+        return await cluster.client().kept_calls()
+
+    assert [] == simulate(system, scenario, count=3)
     assert ["report", "second report"] == sent
 
 

@@ -4,6 +4,7 @@ from collections.abc import Callable, Sequence
 from typing import Any, Final, TypeAlias
 
 from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.core.values import decode
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.outputs import EntryKey, EventRun
 from crdtmesh.replication.state.durable_calls import is_dead_letter, is_outbox_call
@@ -315,20 +316,32 @@ class JobStore:
     def discard_copy(self, key: EntryKey) -> bool:
         """Removes an entry if it is the call of a job of which another copy has succeeded. Returns whether it is.
 
-        The copies share a record, but its outcome may expire before a partition ends.
+        The copies share a record, but its outcome may expire before a partition ends. A later job may then have reused
+        the id, and keeps its versions and its call.
         """
         ancestry = ancestry_in(key.key)
         if ancestry is None or ancestry.pin not in self._finished or is_dead_letter(key) or not is_outbox_call(key):
             return False
         view = self._replica.peek(key)
-        call = None if view is None else schedule_in(key, view.value())
-        if call is None or records.DERIVED_NOTE not in call.about.notes:
+        if view is None or not _is_derived(schedule_in(key, view.value())):
             return False
         name = records.job_in(key)
-        record = self.find(name)
-        has_expired = record is not None and not any(each.is_final for each in record.versions)
-        self._apply(name, Update(key, _CLEAR, companions=[(records.key_of(name), _CLEAR)] if has_expired else []))
+        siblings = [schedule_in(key, decode(value)) for _, _, value in view.store.values()]
+        reused = next((each for each in siblings if each is not None and not _is_derived(each)), None)
+        if reused is None:
+            self._apply(name, Update(key, _CLEAR, companions=self._without_copy(name, key)))
+        else:  # the copy was written first, and so hides the later job's call
+            self._apply(name, Update(key, sized([*_CLEAR, Operation("set", (reused.value,))])))
         return True
+
+    def _without_copy(self, job: str, call: EntryKey) -> list[Part]:
+        """Returns the change that removes a copy from its job's record, unless that still has an outcome."""
+        record = self.find(job)
+        if record is None or any(each.is_final for each in record.versions):
+            return []
+        labels = [each.label for each in record.versions if each.call_key == call]
+        is_only_job = len(labels) == len(record.versions)
+        return [(records.key_of(job), _CLEAR if is_only_job else _removals(labels))] if labels else []
 
     def tidy(self, record: Record) -> None:
         """Cleans up after an ended job: removes this node's duplicate submission, or an argument that arrived late.
@@ -370,6 +383,10 @@ class JobStore:
         if entry.view is None or isinstance(job.ending, CallFailure):
             return self._read(job.id)  # failures lose fields when stored, so read them back
         return self._combine(entry, [job], (FINAL + job.label if job.is_final else job.label,))
+
+
+def _is_derived(call: ScheduledCall | None) -> bool:
+    return call is not None and records.DERIVED_NOTE in call.about.notes
 
 
 def _upgraded(job: Job) -> Job:
