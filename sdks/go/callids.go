@@ -23,6 +23,8 @@ const (
 	raisedMetadata = "crdtmesh.raised"
 	// scopeMetadata marks a task of a stateless actor. It may resume from a checkpoint, so a position does not identify a call.
 	scopeMetadata = "crdtmesh.scope"
+	// strictMetadata marks a task of which an earlier attempt may have lacked a field.
+	strictMetadata = "crdtmesh.strict"
 
 	separator = "\x1f"
 	// familyChars is the length of the prefix that the IDs of one task's calls of one action share.
@@ -64,9 +66,14 @@ func (t *Turn) identify(next *call, argument any, isCommand bool) (ended func(er
 func (t *Turn) describe(next *call, id callID, isCommand bool) {
 	next.metadata[operationMetadata] = id.id
 	next.metadata[nestedMetadata] = strings.Join([]string{id.id, id.earlierID, id.retryPosition, digit(isCommand), digit(t.isOfJob())}, ",")
-	if id.retryPosition != "0" && len(t.ignored.dropped) > 0 {
-		next.metadata[nestedMetadata] += ",0,1" // strict
+	if id.retryPosition != "0" && t.isStrict() {
+		next.metadata[nestedMetadata] += ",0,1"
 	}
+}
+
+// isStrict reports whether this attempt or an earlier one may lack a field, so that their calls may differ.
+func (t *Turn) isStrict() bool {
+	return len(t.ignored.dropped) > 0 || t.metadata[strictMetadata] != ""
 }
 
 // idInDoubt returns the ID with which a request must be retried, if it has one.
@@ -122,7 +129,7 @@ func (t *Turn) nextID(next *call, argument any, name string) callID {
 		earlierID = id
 		id = family[:familyChars] + digest(same, t.countCall(same))[familyChars:]
 		// Work that lacks a field may have begun on the other release, and a restart may have reset its attempts.
-		if name == "" && (t.Attempt() > 1 || len(t.ignored.dropped) > 0) {
+		if name == "" && (t.Attempt() > 1 || t.isStrict()) {
 			retryPosition = position
 		}
 	}

@@ -9,12 +9,12 @@ import pytest
 from crdtmesh.runtime.turns import held_outboxes
 from crdtmesh.sdk import Context, ORSet, action, listens
 from crdtmesh.wire.gen.crdtmesh.v1.kept_calls_pb2 import IgnoreFieldRequest
-from tests.kinds.shop import booked, retry_dead_letters, shop, simulate
+from tests.kinds.shop import booked, retry_dead_letters, shop, simulate, wait
 
 pytestmark = pytest.mark.slow
 
-FINISHED = ["call", "delayed", "sum", "message", "job", "beside named", "nested", "named nested", "forward"]
-REFUSED = ["named", "job of sum", "other target"]
+FINISHED = ["call", "delayed", "sum", "message", "job", "beside named", "nested", "named nested", "forward", "news"]
+REFUSED = ["named", "job of sum", "other target", "topic", "nested sum"]
 
 
 def release(*, is_new, fails):
@@ -33,8 +33,13 @@ def release(*, is_new, fails):
                     ctx.effect("clerk", "book", bill if bill.way == "call" else total, keep=True)
                 case "delayed":
                     ctx.effect("clerk", "book", bill, delay=1)
-                case "message":
-                    ctx.broadcast("bills", bill, keep=True)
+                case "message" | "topic":
+                    ctx.broadcast("tips" if is_new and bill.way == "topic" else "bills", bill, keep=True)
+                case "news":
+                    ctx.effect("clerk", "book", bill, keep=True)
+                    ctx.broadcast(f"news of {total['cents']}")
+                case "nested sum":
+                    await ctx.actor("shop", "single").pass_on(total)
                 case "job" | "job of sum":
                     ctx.submit("clerk", "book", bill if bill.way == "job" else total)
                 case "beside named":
@@ -81,6 +86,7 @@ def release(*, is_new, fails):
 
         @system.actor(name, state=state)
         class Stateful:
+            pass_on = Clerk.pass_on
             pass_to_gate = Clerk.pass_to_gate
 
     @system.actor("listener")
@@ -89,11 +95,15 @@ def release(*, is_new, fails):
         def book(self, ctx: Context, bill: dict) -> None:
             ctx.effect("account", "book", bill["way"], keep=True)
 
+        @listens("tips")
+        def book_tip(self, ctx: Context, bill: dict) -> None:
+            self.book(ctx, bill)
+
     return system
 
 
-async def ignore(cluster):
-    request = IgnoreFieldRequest(system="shop", actor="cashier", action="charge", field="tip")
+async def ignore(cluster, **options):
+    request = IgnoreFieldRequest(system="shop", actor="cashier", action="charge", field="tip", **options)
     await cluster.client().unary("Actors.IgnoreField", request, None)
 
 
@@ -157,6 +167,57 @@ def test_pipe_without_the_field_fails_if_its_target_may_have_got_another_result(
         assert (Counter(2 * refused + finished), 0) == await outcome(cluster)
 
     simulate(release(is_new=True, fails=True), scenario)
+
+
+@pytest.mark.parametrize("is_undone", [False, True])
+def test_pipe_with_the_field_fails_if_its_target_may_have_got_a_result_without_it(is_undone):
+    ways = ["clerk", "single", "crdt"]
+
+    async def scenario(cluster):
+        await deploy(cluster, is_new=False, fails=True)
+        await ignore(cluster)
+        await charge(cluster, ways)
+        if is_undone:
+            await ignore(cluster, undo=True)
+        await deploy(cluster, is_new=True, fails=False)
+        await cluster.advance("1h")
+        assert (Counter(ways), len(ways)) == await outcome(cluster)
+
+    simulate(release(is_new=True, fails=True), scenario)
+
+
+def test_work_that_is_due_after_the_ignoring_has_ended_is_retried_freely():
+    async def scenario(cluster):
+        await deploy(cluster, is_new=False, fails=True)
+        await ignore(cluster)
+        await deploy(cluster, is_new=True, fails=True)
+        await cluster.advance(15)
+        await charge(cluster, ["clerk"])
+        await deploy(cluster, is_new=True, fails=False)
+        assert ({"clerk": 1}, 0) == await outcome(cluster)
+
+    simulate(release(is_new=True, fails=True), scenario)
+
+
+def test_work_waits_while_the_other_release_may_run_it_beyond_a_partition():
+    async def scenario(cluster):
+        for node in cluster.names:
+            cluster.restart(f"{node}.host", release(is_new=False, fails=False))
+        await cluster.recover()
+        await ignore(cluster)
+        bill = {"cents": 5, "tip": 1}
+        await cluster.client("n1").send("shop", "cashier", "charge", {"way": "call", **bill}, delay=20)
+        await cluster.client("n1").submit("shop", "cashier", "charge", {"way": "sum", **bill}, delay=20)
+        await wait(1)
+        cluster.partition("n1")
+        for node in ("n2", "n3"):
+            cluster.restart(f"{node}.host", release(is_new=True, fails=False))
+        await wait(45)
+        cluster.heal()
+        await wait(20)
+        assert ({"call": 1, "sum": 1}, 0) == await outcome(cluster)
+
+    simulate(release(is_new=True, fails=False), scenario, count=3)
 
 
 def test_retry_fails_if_a_node_without_signatures_has_stored_the_first_calls(monkeypatch):

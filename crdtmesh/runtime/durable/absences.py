@@ -16,10 +16,13 @@ class Absences:
         self._started_ns = kernel.now_ns
         self._up_ns: dict[str, int] = {}
         self._down_ns: dict[str, int] = {}
+        # The catch-up round for `has_caught_up`; 0 if none has begun since the latest link came up.
+        self._round = 0
 
     def peer_up(self, peer: str) -> None:
         """Records that the link to a peer is up."""
         self._up_ns[peer] = self._kernel.now_ns
+        self._round = 0
 
     def peer_down(self, peer: str) -> None:
         """Records that the link to a peer is down, and forgets the nodes that are no longer members."""
@@ -27,6 +30,16 @@ class Absences:
         self._up_ns.pop(peer, None)
         self._down_ns = {name: at_ns for name, at_ns in self._down_ns.items() if name in members}
         self._down_ns[peer] = self._kernel.now_ns
+
+    def begin_catch_up(self) -> None:
+        """Asks the linked members for their writes. Their responses also show that the links still work."""
+        self._round = self._kernel.lease.begin_catch_up()
+
+    def has_caught_up(self) -> bool:
+        """Whether this node has what each linked member had after the latest new link and `begin_catch_up`."""
+        if not self._round:
+            self.begin_catch_up()
+        return self._kernel.lease.has_caught_up_with(self._round, self.other_members().intersection(self._up_ns))
 
     def other_members(self) -> frozenset[str]:
         """Returns all members but this node, present or not."""

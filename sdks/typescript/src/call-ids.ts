@@ -34,7 +34,7 @@ export class CallIds {
 
   /**
    * @param aliases The stored names of renamed actors and actions; see `TurnBatch.aliases`.
-   * @param isStrict The turn lacks a field, so an earlier attempt may have made its calls with other arguments.
+   * @param isStrict This attempt or an earlier one may lack a field, so their calls may have other arguments.
    */
   constructor(
     self: ActorName,

@@ -17,8 +17,9 @@ export function recordDropped(turn: object, dropped: Dropped[]): void {
   if (dropped.length) droppedByTurn.set(turn, structuredClone(dropped)) // the handler may edit its argument
 }
 
-export function hasDropped(turn: object): boolean {
-  return droppedByTurn.has(turn)
+/** Whether this attempt or an earlier one may lack a field, so that their nested calls may differ. */
+export function isStrict(turn: { metadata: Readonly<Record<string, string>> }): boolean {
+  return droppedByTurn.has(turn) || 'crdtmesh.strict' in turn.metadata
 }
 
 /**

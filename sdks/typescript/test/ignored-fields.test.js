@@ -12,12 +12,12 @@ const SENT = [
 ]
 
 /** Runs a job that passes its argument on, on a release with these fields. */
-async function attempt(properties, ignoredFields) {
+async function attempt(properties, ignoredFields, marks = {}) {
   const schemas = { pay: { argument: { type: 'array', items: { type: 'object', properties } } } }
   const hosted = actor('till', Stateless, { pay() {} }, { schemas })
   const mesh = { timeoutOf: () => 1, invoke: async ({ metadata }) => encodePayload(metadata['crdtmesh.nested']) }
   const self = { system: 'shop', name: 'till', parent: '' }
-  const extra = { metadata: { 'crdtmesh.operation': 'job', 'crdtmesh.scope': 'job' }, jobSeed: '1-a' }
+  const extra = { metadata: { 'crdtmesh.operation': 'job', 'crdtmesh.scope': 'job', ...marks }, jobSeed: '1-a' }
   const context = new Turn(
     self,
     extra,
@@ -45,4 +45,9 @@ test('an ignored field is dropped only where it is unknown, and keeps the ids of
   assert.equal(older.nested[0], newer.nested[0])
   assert.equal(newer.nested.slice(2).join(), '0,0,1')
   assert.equal(older.nested.slice(2).join(), '1,0,1,0,1')
+})
+
+test('calls are strict after an attempt that may have lacked a field', async () => {
+  const newer = await attempt({ cents: {}, tip: {} }, [], { 'crdtmesh.strict': '1' })
+  assert.equal(newer.nested.slice(2).join(), '1,0,1,0,1')
 })
