@@ -4,7 +4,7 @@ import { html, useState } from "./vendor/preact.js";
 import { useAnswer } from "./answer.js";
 import { hueOf } from "./graph.js";
 import { stringify } from "./json.js";
-import { ask, pathOf } from "./store.js";
+import { ask, pathOf, updateEntry } from "./store.js";
 import { Box, readable, Value } from "./value.js";
 
 // Types whose whole value one operation writes.
@@ -33,7 +33,7 @@ export function History({ entry, node, isOpaque }) {
   const found = chosen === null ? last : changes.findIndex((change) => change.at_ms >= chosen);
   const at = found < 0 ? last : found;
   const change = changes[at];
-  const again = () => ask(`state/${pathOf(entry)}&node=${encodeURIComponent(node)}`, { type: entry.type, operations: [{ name: "set", arguments: [change.after] }] });
+  const again = () => updateEntry(entry, node, "set", [change.after]);
   const canSet = !isOpaque && SETTABLE.includes(entry.type) && at < last && "after" in change && !Array.isArray(change.after);
   return html`<h3>Last changes <span class="quiet small">${at + 1} of ${changes.length}</span></h3>
     ${last > 0 && html`<input type="range" min="0" max=${last} value=${at} aria-label="Change" aria-valuetext=${`${at + 1} of ${changes.length}`}

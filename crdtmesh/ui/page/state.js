@@ -7,7 +7,7 @@ import { hueOf, meshNames, nodeNames, speaker } from "./graph.js";
 import { History } from "./history.js";
 import { Keys, usePage } from "./keys.js";
 import { route, select, useDefault } from "./route.js";
-import { ask, nameOf, operationsOf, pathOf, readableKey, store, watchKey } from "./store.js";
+import { ask, nameOf, operationsOf, pathOf, readableKey, store, updateEntry, watchKey } from "./store.js";
 import { Box, OPAQUE, readable, short, typed, Value } from "./value.js";
 
 const enc = encodeURIComponent;
@@ -82,7 +82,7 @@ function Operations({ entry, node }) {
   const chosen = name in operations ? name : Object.keys(operations)[0];
   const update = async (operation, values) => {
     try {
-      const { is_changed } = await ask(`state/${pathOf(entry)}&node=${enc(node)}`, { type: entry.type, operations: [{ name: operation, arguments: values }] });
+      const { is_changed } = await updateEntry(entry, node, operation, values);
       tell({ text: is_changed ? "Done." : "It had no effect." });
     } catch (error) {
       tell({ text: error.message, isBad: true });

@@ -138,6 +138,11 @@ export function pathOf({ system, key, type }) {
   return `${encodeURIComponent(system)}?${new URLSearchParams({ key, type })}`;
 }
 
+/** Applies one operation to an entry at a node. The type is in the body, so the node would report it as ignored in the path. */
+export function updateEntry({ system, key, type }, node, name, values) {
+  return ask(`state/${encodeURIComponent(system)}?${new URLSearchParams({ key, node })}`, { type, operations: [{ name, arguments: values }] });
+}
+
 /** Asks for JSON; throws an error with the node's own words. */
 export async function ask(path, body, method = body === undefined ? "GET" : "POST", headers = {}) {
   const options = { method, headers: { "Content-Type": "application/json", ...headers } };
