@@ -2,6 +2,7 @@
 
 A fork behaves like `python -m crdtmesh.cli`, with its own session, environment, output and exit code. The manual's
 nodes, its recipes and runbooks, and nodes with their own environment variables are real processes instead.
+`tests.nursery.host` forks the first actor host of a forked node.
 """
 
 from __future__ import annotations

@@ -19,6 +19,7 @@ from typing import TypedDict
 
 from crdtmesh.cli import main as run_command  # first, because the module `crdtmesh.cli.main` would shadow the name
 from crdtmesh.cli.node.up import load_node, loop_factory
+from tests.nursery.exits import run_and_exit
 
 MESSAGE_BYTES_MAX = 128 * 1024
 
@@ -83,12 +84,16 @@ def main() -> None:
     loop_factory()
     import crdtmesh.sdk.client.client  # noqa: F401 - commands load it as they start
     import gossip.agent  # noqa: F401 - a node does
+    from tests.nursery.host import prepare_host
 
     gc.collect()
     gc.freeze()
     arguments = serve(socket.socket(fileno=int(sys.argv[1])))
     if arguments is not None:
         sys.argv[1:] = arguments
+        if arguments[:1] != ["up"]:
+            run_and_exit(run_command)
+        prepare_host(arguments)
         run_command()
 
 
