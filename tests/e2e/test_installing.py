@@ -19,6 +19,7 @@ import pytest
 
 from crdtmesh.sdk import Client
 from crdtmesh.trial.local_node import LocalNode
+from tests.node_warnings import assert_no_warnings
 
 pytestmark = pytest.mark.e2e
 
@@ -77,6 +78,7 @@ async def test_a_new_project_passes_its_test_and_runs_its_actor(installed: Path,
         async with Client(node.grpc) as client:
             assert "Welcome, ada" == await client.invoke("my-inn", "guests", "arrive", "ada")
             assert ["ada"] == await client.invoke("my-inn", "guests", "present")
+        await assert_no_warnings([node.log_path], [node.grpc])
     finally:
         await node.stop()
 
@@ -137,6 +139,7 @@ async def test_a_new_project_with_a_contract_passes_its_tests_and_serves_once_in
                         assert status == response.status
                 async with session.get("/v1/guests") as response:
                     assert {"names": ["ada"]} == await response.json()
+            await assert_no_warnings([node.log_path], [node.grpc])
         finally:
             await node.stop()
 

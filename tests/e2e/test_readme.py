@@ -11,6 +11,7 @@ import pytest
 from tests.e2e.cli import eventually
 from tests.e2e.machine import Machine
 from tests.e2e.test_guide import check
+from tests.node_warnings import ABSENT_NODE, assert_no_warnings
 from tests.preconditions import require_multicast
 from tests.waits import HANG_S
 
@@ -45,6 +46,8 @@ async def test_two_nodes_of_one_machine_print_what_the_readme_says(tmp_path: Pat
     python, _ = _blocks("python")
     (here.folder / "home.py").write_text(python)
     first, laptop, add_milk, get_there, add_tea, refused, add_jam, booked, merged, taken, *_ = _commands("")
+    logs = [here.folder / "log"]
+    endpoints = [_endpoint(here), _endpoint(here, "127.0.0.2")]
 
     async with contextlib.AsyncExitStack() as laptop_runs:
         async with _running(here, first):
@@ -52,6 +55,7 @@ async def test_two_nodes_of_one_machine_print_what_the_readme_says(tmp_path: Pat
             await _check(here, add_milk)
             await laptop_runs.enter_async_context(_running(here, laptop))
             await _check(here, get_there)
+            await assert_no_warnings(logs, endpoints)
         await _check(here, add_tea)
         await _check(here, refused)
     async with _running(here, first):
@@ -60,8 +64,14 @@ async def test_two_nodes_of_one_machine_print_what_the_readme_says(tmp_path: Pat
         async with _running(here, laptop):
             await _check(here, merged)
             await _check(here, taken)
+            await assert_no_warnings(logs, endpoints, [ABSENT_NODE])
         # The guides go on with the first node alone, and need a majority.
         await here.run("crdtmesh state compare-and-set shops/seat-7 null anna")
+    await assert_no_warnings(logs, caused=[ABSENT_NODE])
+
+
+def _endpoint(machine: Machine, address: str = "127.0.0.1") -> str:
+    return f"{address}:{machine.environment['CRDTMESH_GRPC_PORT']}"
 
 
 @pytest.fixture
@@ -128,6 +138,7 @@ async def test_two_machine_example_runs_as_written(machines: list[Machine]) -> N
 
     assert await eventually(arrived)
     assert '["milk"]\n' == await there.run(get)
+    await assert_no_warnings([machine.folder / "log" for machine in machines], map(_endpoint, machines))
 
 
 def test_the_users_code_is_at_most_twenty_lines() -> None:

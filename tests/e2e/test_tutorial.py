@@ -8,8 +8,10 @@ from pathlib import Path
 
 from tests.e2e.machine import SCRIPT, Machine
 from tests.e2e.test_guide import DOCS, check, commands
+from tests.node_warnings import ABSENT_NODE, assert_no_warnings
 
 PAGE = "getting-started/tutorial.md"
+STEP = re.compile(r"sh node.sh (?P<verb>start|kill) (?P<number>\d)")
 SAVED = re.compile(r"Save this as `(?P<name>[\w.]+)`:\n\n```\w+\n(?P<text>.*?)^```$", re.MULTILINE | re.DOTALL)
 
 
@@ -26,9 +28,22 @@ async def test_the_tutorial_prints_what_it_shows(tmp_path: Path) -> None:
     for saved in SAVED.finditer((DOCS / PAGE).read_text()):
         (tmp_path / saved["name"]).write_text(saved["text"].replace("127.0.0.", network))
 
+    running = set()
+    killed = set()
+    caused = []
     try:
         for line, expected in commands(PAGE):
+            step = STEP.fullmatch(line)
+            if step and running and not killed:
+                await assert_no_warnings(tmp_path.glob("*.log"), [f"{network}{each}:9980" for each in running], caused)
             await check(machine, line.replace("127.0.0.", network), expected)
+            if step and step["verb"] == "start":
+                running.add(step["number"])
+                killed.discard(step["number"])
+            elif step:
+                killed.add(step["number"])
+                caused = [ABSENT_NODE]
+                await assert_no_warnings(tmp_path.glob("*.log"), caused=caused)  # the next start empties the log
         assert [] == list(tmp_path.glob("*.pid"))
     finally:
         for left in tmp_path.glob("*.pid"):

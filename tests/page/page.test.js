@@ -3,7 +3,7 @@ import { readFileSync } from "node:fs";
 import { request } from "node:http";
 import { createRequire } from "node:module";
 import { before, test } from "node:test";
-import { launch, open, start } from "./browser.js";
+import { assertNoWarnings, launch, open, start } from "./browser.js";
 
 const AXE = readFileSync(createRequire(import.meta.url).resolve("axe-core/axe.min.js"), "utf8");
 const HTML = '<img src=x onerror="document.title=1"><script>document.title=2';
@@ -322,3 +322,6 @@ test("every view is without violations of accessibility, light and dark, wide an
     }
   }
 });
+
+// The invoice's job fails at a partitioned node by design.
+test("only the injected faults have caused warnings", () => assertNoWarnings(address, "billing.*issue"));

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { test } from "node:test";
-import { launch, open, startModule } from "./browser.js";
+import { assertNoWarnings, launch, open, startModule } from "./browser.js";
 
 const AXE = readFileSync(createRequire(import.meta.url).resolve("axe-core/axe.min.js"), "utf8");
 
@@ -70,4 +70,6 @@ test("the shop", async (t) => {
     assert.deepEqual(violations.map(({ id }) => id), []);
     assert.ok(await phone.evaluate(() => document.documentElement.scrollWidth <= innerWidth));
   });
+
+  await t.test("only the partitions and the flaky card cause warnings", () => assertNoWarnings(address, "the payment provider did not respond"));
 });

@@ -12,6 +12,7 @@ import pytest
 from tests.e2e.cli import eventually
 from tests.e2e.conftest import Nodes
 from tests.e2e.watch import have_ended
+from tests.node_warnings import assert_no_warnings
 from tests.sdks.generated_schemas import check_schemas
 from tests.sdks.toolchains import ROOT, require, run
 
@@ -122,6 +123,7 @@ async def test_service_answers_is_restarted_is_changed_and_ends_with_its_node(no
         assert [{"room": "7", "guestName": name}] == await call(node, "POST", "/v1/rooms/7", guestName=name)
     assert [{}] == await call(node, "DELETE", "/v1/guests/bob")
     assert [{"names": ["ada"]}] == await call(node, "GET", "/v1/guests")
+    await assert_no_warnings([node.log_path], [node.grpc])
 
     processes[-1].kill()
     assert await eventually(lambda: have_ended(processes))

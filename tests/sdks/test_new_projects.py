@@ -11,6 +11,7 @@ import pytest
 
 from crdtmesh.sdk import CallError, Client
 from tests.e2e.conftest import Nodes
+from tests.node_warnings import assert_no_warnings
 from tests.sdks.driver import ANSWER_TIMEOUT_S
 from tests.sdks.toolchains import ROOT, require, run
 
@@ -68,7 +69,9 @@ async def test_new_project_passes_its_tests_and_serves_calls(language: str, tmp_
     command = build_go(project) if language == "go" else build_typescript(project)
     nodes = Nodes(tmp_path)
     try:
-        await check_host(command, project, (await nodes.start("a")).grpc)
+        node = await nodes.start("a")
+        await check_host(command, project, node.grpc)
+        await assert_no_warnings([node.log_path], [node.grpc])
     finally:
         await nodes.kill()
 
