@@ -19,6 +19,7 @@ from typing import NamedTuple
 from xml.etree import ElementTree as ET
 
 from crdtmesh.cli.actors.sdk_sources import source_files
+from tests.previous.unchanged import unchanged_files
 
 RELEASE = "31a89ece"
 HERE = Path(__file__).resolve().parent
@@ -163,6 +164,7 @@ def _with_helpers(test: Path) -> list[Path]:
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.previous", description=__doc__)
     parser.add_argument("--part", choices=PARTS, help="only Python without or with real nodes, or Go and TypeScript")
+    parser.add_argument("--changed", action="store_true", help="leave out the SDK's tests that are the same today")
     parser.add_argument("--planted", action="store_true", help="plant a stricter check; succeed if it is caught")
     parser.add_argument("--ordinary", action="store_true", help="instead run today's ordinary programs on the release")
     parser.add_argument("--workers", default="3", help="the number of pytest processes (default: 3)")
@@ -179,6 +181,10 @@ def main() -> int:
     with tempfile.TemporaryDirectory(prefix="p", dir="/tmp") as temporary:
         folder = Path(temporary)
         unpack(folder)
+        if given.changed:
+            unchanged = unchanged_files(folder, ROOT, PARTS["sdk"])
+            print(f"{len(unchanged)} files are left out, because today's suite has the same", flush=True)
+            arguments += [f"--ignore={file}" for file in unchanged]
         results = outcomes(folder, arguments)
         failures = {test: failure for test, failure in results.items() if failure}
         found = problems(folder, failures)
