@@ -152,7 +152,11 @@ func (l *lock) write(ctx context.Context, expected, value any, options ...StateO
 	if value != nil {
 		options = append(options, For(l.ttl))
 	}
-	return l.entry.CompareAndSet(ctx, expected, value, options...)
+	written, err := l.entry.CompareAndSet(ctx, expected, value, options...)
+	if err == nil {
+		l.entry.mesh.releases.recordSuccess()
+	}
+	return written, err
 }
 
 // renew renews the lease until the context ends, and then returns nil. If the lock is lost, it returns the reason. A

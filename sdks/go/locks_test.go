@@ -49,3 +49,19 @@ func TestReleasesEndOnlyAfterTwoSecondsWithoutASuccess(t *testing.T) {
 		})
 	}
 }
+
+func TestASlowReleaseSucceedsWhileOtherLocksAreAcquired(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var releases lockReleases
+		err := releases.run(t.Context(), func(ctx context.Context) error {
+			for range 10 {
+				pause(ctx, time.Second)
+				releases.recordSuccess()
+			}
+			return ctx.Err()
+		})
+		if err != nil {
+			t.Errorf("expected a release, got %v", err)
+		}
+	})
+}

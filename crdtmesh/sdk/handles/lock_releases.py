@@ -1,7 +1,8 @@
 """The lock releases of one client, which share one timeout.
 
 Thousands of releases that begin together take longer than any fixed timeout that a program's exit could tolerate. So
-the timeout counts from the client's latest successful release, and only a cluster that answers none of them reaches it.
+the timeout counts from the client's latest successful write to any lock, and only a cluster that answers none of them
+reaches it. Acquisitions and renewals count too, because a release may be queued behind thousands of them.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ _SILENCE_S: Final = 2.0
 # Enough to share commits, and few enough that a node answers them, and its other clients, well within the timeout.
 _IN_FLIGHT_MAX: Final = 128
 
-# A failed release is retried if another one has succeeded meanwhile. The limit is for a lock whose own node is gone.
+# A failed release is retried if another write has succeeded meanwhile. The limit is for a lock whose own node is gone.
 _ATTEMPTS_MAX: Final = 3
 
 
@@ -42,17 +43,35 @@ class LockReleases:
         async with self._slots:
             for _ in range(_ATTEMPTS_MAX):
                 succeeded_s = self._succeeded_s
-                deadline_s = max(began_s, succeeded_s) + _SILENCE_S
-                if deadline_s <= loop.time():
+                if self._time_left_s(began_s) <= 0:
                     break
                 try:
-                    async with asyncio.timeout_at(deadline_s):
-                        await release()
+                    await self._attempt(release, began_s)
                 except (CallError, TimeoutError) as error:
                     reason = str(error) or reason
                     if self._succeeded_s == succeeded_s:
                         break
                 else:
-                    self._succeeded_s = loop.time()
+                    self.record_success()
                     return None
         return reason
+
+    def record_success(self) -> None:
+        """Records that a majority has answered a write to one of the client's locks."""
+        self._succeeded_s = asyncio.get_running_loop().time()
+
+    def _time_left_s(self, began_s: float) -> float:
+        return max(began_s, self._succeeded_s) + _SILENCE_S - asyncio.get_running_loop().time()
+
+    async def _attempt(self, release: Callable[[], Awaitable[object]], began_s: float) -> None:
+        """Waits while other writes succeed, because a retry would queue behind all of the client's requests again."""
+        attempt = asyncio.ensure_future(release())
+        try:
+            while not attempt.done() and (left_s := self._time_left_s(began_s)) > 0:
+                await asyncio.wait([attempt], timeout=left_s)
+        finally:
+            if attempt.cancel():
+                await asyncio.wait([attempt])
+        if attempt.cancelled():
+            raise TimeoutError
+        attempt.result()

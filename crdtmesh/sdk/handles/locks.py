@@ -225,6 +225,7 @@ class Lock:
                     self._may_have_it = False
                     await queue.wait_for_turn(deadline)
                     continue
+                self._releases.record_success()
                 token = written.version
                 is_old = maybe_since is not None and began_at - maybe_since > self._ttl / _RENEWALS
                 if is_old and written.applied and written.value == self._me:
@@ -295,6 +296,7 @@ class Lock:
                         others = others or self._others()
                         self._state, pause_s = next(others), _MOVE_S
                         continue
+                    self._releases.record_success()
                     pause_s = self._ttl / _RENEWALS
                     if not written.applied:
                         why = f"{written.value or 'nobody'} has it"

@@ -1,6 +1,7 @@
 /**
  * The lock releases of one client. Thousands of them take longer than any fixed timeout that a program's exit could
- * tolerate, so the timeout counts from the latest successful release.
+ * tolerate, so the timeout counts from the latest successful write to any lock. Acquisitions and renewals count too,
+ * because a release may be queued behind thousands of them.
  */
 
 const SILENCE_MS = 2_000
@@ -8,8 +9,10 @@ const SILENCE_MS = 2_000
 // Enough to share commits, and few enough that a node answers them, and its other clients, well within the timeout.
 const IN_FLIGHT_MAX = 128
 
-// A failed release is retried if another one has succeeded meanwhile. The limit is for a lock whose own node is gone.
+// A failed release is retried if another write has succeeded meanwhile. The limit is for a lock whose own node is gone.
 const ATTEMPTS_MAX = 3
+
+type Release = (signal: AbortSignal) => Promise<unknown>
 
 const byClient = new WeakMap<object, LockReleases>()
 
@@ -25,13 +28,13 @@ export class LockReleases {
     return releases
   }
 
-  /** Runs an idempotent release, which gets its timeout in seconds. Rejects if the release is abandoned. */
-  async run(release: (timeout: number) => Promise<unknown>): Promise<void> {
+  /** Runs an idempotent release, which must end with its signal. Rejects if the release is abandoned. */
+  async run(release: Release): Promise<void> {
     const beganAt = performance.now()
     if (this.#inFlight < IN_FLIGHT_MAX) this.#inFlight++
     else await new Promise<void>((resolve) => this.#waiting.push(resolve))
     try {
-      await this.#attempt(release, beganAt)
+      await this.#retry(release, beganAt)
     } finally {
       const next = this.#waiting.shift()
       if (next) next()
@@ -39,18 +42,40 @@ export class LockReleases {
     }
   }
 
-  async #attempt(release: (timeout: number) => Promise<unknown>, beganAt: number): Promise<void> {
+  /** Records that a majority has answered a write to one of the client's locks. */
+  recordSuccess(): void {
+    this.#succeededAt = performance.now()
+  }
+
+  async #retry(release: Release, beganAt: number): Promise<void> {
     for (let attempt = 1; ; attempt++) {
       const succeededAt = this.#succeededAt
-      const leftMs = Math.max(beganAt, succeededAt) + SILENCE_MS - performance.now()
-      if (leftMs < 1) throw new Error('nobody answered in time')
       try {
-        await release(leftMs / 1_000)
-        this.#succeededAt = performance.now()
-        return
+        await this.#attempt(release, beganAt)
+        return this.recordSuccess()
       } catch (reason) {
         if (attempt === ATTEMPTS_MAX || this.#succeededAt === succeededAt) throw reason
       }
+    }
+  }
+
+  /** Waits while other writes succeed, because a retry would queue behind all of the client's requests again. */
+  async #attempt(release: Release, beganAt: number): Promise<void> {
+    const silence = new AbortController()
+    let timer: ReturnType<typeof setTimeout> | undefined
+    const check = () => {
+      const leftMs = Math.max(beganAt, this.#succeededAt) + SILENCE_MS - performance.now()
+      if (leftMs < 1) silence.abort(new Error('nobody answered in time'))
+      else timer = setTimeout(check, leftMs)
+    }
+    check()
+    try {
+      silence.signal.throwIfAborted()
+      await release(silence.signal)
+    } catch (reason) {
+      throw silence.signal.reason ?? reason
+    } finally {
+      clearTimeout(timer)
     }
   }
 }

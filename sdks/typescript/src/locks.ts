@@ -153,8 +153,9 @@ class Holder {
 
   /** Releases the lock. If that fails, the lock becomes free when its ttl expires. */
   async release(): Promise<void> {
+    const timeout = this.ttl / RENEWALS
     try {
-      await LockReleases.of(this.entry.mesh).run((timeout) => this.entry.compareAndSet(this.#me, null, { timeout }))
+      await this.#releases.run((signal) => this.entry.compareAndSet(this.#me, null, { timeout, signal }))
     } catch (reason) {
       if (!this.#until) return // a failure to acquire the lock is reported by its own error
       const fields = { lock: this.#name, reason: describe(reason) }
@@ -162,18 +163,25 @@ class Holder {
     }
   }
 
+  get #releases(): LockReleases {
+    return LockReleases.of(this.entry.mesh)
+  }
+
   get #name(): string {
     return `${this.entry.system}/${this.entry.key.slice(this.entry.key.indexOf('/') + 1)}`
   }
 
-  #write(
+  async #write(
     expected: string | null,
     value: string,
     options: { timeout?: number; operationId?: string; signal: AbortSignal | undefined },
   ): Promise<Swapped> {
     const timeout = Math.min(options.timeout ?? this.ttl, this.ttl / RENEWALS)
     const { operationId = '', signal } = options
-    return this.entry.compareAndSet(expected, value, { operationId, timeout, ttl: this.ttl, ...(signal && { signal }) })
+    const request = { operationId, timeout, ttl: this.ttl, ...(signal && { signal }) }
+    const written = await this.entry.compareAndSet(expected, value, request)
+    this.#releases.recordSuccess()
+    return written
   }
 }
 

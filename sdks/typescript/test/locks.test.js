@@ -72,18 +72,21 @@ for (const { node, costMs, freed, totalMs } of [
     let nowMs = 0
     let released = 0
     t.mock.method(performance, 'now', () => nowMs)
+    t.mock.timers.enable({ apis: ['setTimeout'] })
     const warn = t.mock.fn()
     setLogger({ warn })
     t.after(() => setLogger())
     const entry = {
       key: 'lock/device',
       mesh: { ask: async () => ({ found: false }) },
-      async compareAndSet(_, value, { timeout }) {
+      async compareAndSet(_, value, { signal }) {
         if (value !== null) return { applied: true, value, version: 1 }
-        const lateAt = nowMs + timeout * 1_000
         await next()
-        nowMs = Math.min(nowMs + costMs, lateAt)
-        if (nowMs === lateAt) throw new MeshError('timeout', 'unknown', 'the node did not answer in time')
+        for (let ms = 0; ms < costMs && !signal.aborted; ms += 10) {
+          nowMs += 10
+          t.mock.timers.tick(10)
+        }
+        if (signal.aborted) throw new MeshError('cancelled', 'unknown', 'the caller stopped waiting')
         released++
       },
     }
@@ -93,3 +96,29 @@ for (const { node, costMs, freed, totalMs } of [
     assert.equal(warn.mock.callCount(), 1_000 - freed)
   })
 }
+
+test('a release that is queued behind many acquisitions succeeds', async (t) => {
+  let nowMs = 0
+  let released = 0
+  let queue = Promise.resolve()
+  t.mock.method(performance, 'now', () => nowMs)
+  t.mock.timers.enable({ apis: ['setTimeout'] })
+  const entry = {
+    key: 'lock/device',
+    mesh: { ask: async () => ({ found: false }) },
+    async compareAndSet(_, value, { timeout, signal }) {
+      const lateAt = nowMs + timeout * 1_000
+      queue = queue.then(async () => {
+        await next()
+        nowMs += 100
+        t.mock.timers.tick(100)
+      })
+      await queue
+      if (nowMs > lateAt || signal?.aborted) throw new MeshError('timeout', 'unknown', 'no answer in time')
+      if (value === null) released++
+      return { applied: true, value, version: 1 }
+    },
+  }
+  await Promise.all(Array.from({ length: 200 }, () => withLock(entry, () => {}, { ttl: 600 })))
+  assert.equal(released, 200)
+})

@@ -551,3 +551,24 @@ def test_releases_end_only_after_two_seconds_without_a_success(run, caplog, cost
     assert run(story()) < total_s + 0.01
     assert freed == sum(register.value is None for register in registers)
     assert 200 - freed == caplog.text.count("may stay taken")
+
+
+def test_release_that_is_queued_behind_many_acquisitions_succeeds(run) -> None:
+    node, releases = asyncio.Lock(), LockReleases()
+
+    class BusyRegister(Register):
+        async def __call__(self, *arguments: Any, **options: Any) -> Any:
+            async with node:
+                await asyncio.sleep(0.1)
+            return await super().__call__(*arguments, **options)
+
+    async def hold(register: Register) -> None:
+        async with register.lock(ttl=600, wait=0, releases=releases):
+            pass
+
+    async def story() -> None:
+        await asyncio.gather(*map(hold, registers))
+
+    registers = [BusyRegister() for _ in range(200)]
+    run(story())
+    assert {None} == {register.value for register in registers}
