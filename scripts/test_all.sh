@@ -28,11 +28,11 @@ beside mypy "$BIN/mypy"
 # The stages with real processes wait for much of their time. Pure computation fills those gaps.
 # The simulated clusters come last, because their watchdog fails a run that gets no CPU time for 20 s.
 background computing bash -c '"$@" tests/{simulation,property,attacks,applications} && "$@" tests/kinds' computing \
-    "${PYTEST[@]}" -n logical --dist worksteal -m "not long"
+    "${PYTEST[@]}" -p tests.rare_collections -n logical --dist worksteal -m "not long"
 background editors "${PYTEST[@]}" -m "not long" tests/editors
 finish collect >/dev/null || true # the next stages report an error
 stage "mypy" finish mypy
-stage "unit" pytest -n 2 --dist worksteal -m "slow or not long" tests/unit
+stage "unit" pytest -p tests.rare_collections -n 2 --dist worksteal -m "slow or not long" tests/unit
 # The interop tests mostly wait for real agents, so they come first and overlap with the rest.
 stage "contract, conformance, interop" \
     pytest -n 3 --dist loadscope --no-loadscope-reorder tests/interop tests/contract tests/conformance
