@@ -1,4 +1,4 @@
-# Sourced by the test scripts: how a stage runs.
+# Sourced by the test scripts: how a stage runs, and which tests belong to the quick command.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 export PYTHON=${PYTHON:-.venv/bin/python}
@@ -7,6 +7,10 @@ BIN=$(dirname "$PYTHON")
 unset PYTHONDONTWRITEBYTECODE
 started=$(date +%s)
 work=$(mktemp -d)
+
+# `make test` runs tests/unit and these files, without the tests that are marked `slow`. `make test-all` adds the rest.
+QUICK_SEEDED=(tests/property/test_crdt_{laws,specifications}.py tests/simulation/test_seeds.py tests/kinds)
+QUICK_E2E=(tests/e2e/test_{crashes,levels,readme}.py)
 
 # `beside NAME COMMAND...` starts a command, and `finish NAME` waits for it and prints its output. `background` does the
 # same at the lowest priority, also as a scheduler autogroup, so that the command does not starve tests with timeouts.
@@ -62,12 +66,6 @@ stage() {
     echo "== $name: $(spent_since "$before" "$before_cpu")"
 }
 passed() { echo "$1 passed in $(spent_since "$started" "$started_cpu")"; }
-
-linters() {
-    stage "ruff" "$BIN/ruff" check .
-    stage "ruff format" "$BIN/ruff" format --check .
-    stage "import contracts" "$BIN/lint-imports"
-}
 
 PYTEST=("$PYTHON" -m pytest -q --durations=5 --durations-min=1)
 pytest() { "${PYTEST[@]}" "$@"; }
