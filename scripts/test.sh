@@ -10,6 +10,6 @@ beside mypy "$BIN/mypy"
 background collect "${PYTEST[@]}" --collect-only tests/unit
 stage "real nodes" e2e "${QUICK_E2E[@]}"
 stage "mypy" finish mypy
-stage "data types, simulator seeds, unit" pytest -p tests.rare_collections -n logical --dist worksteal \
-    -m "not slow and not long" "${QUICK_SEEDED[@]}" tests/unit
+stage "data types, simulator seeds, unit" pytest -n logical --dist worksteal -m "not slow and not long" \
+    "${QUICK_SEEDED[@]}" tests/unit
 passed "make test"

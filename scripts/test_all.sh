@@ -22,12 +22,12 @@ build_go
 background control-plane scripts/kubernetes_programs.sh
 
 # The stages with real processes wait for much of their time. Pure computation fills those gaps.
-COMPUTING=("${PYTEST[@]}" -p tests.rare_collections -n logical --dist worksteal)
+COMPUTING=("${PYTEST[@]}" -n logical --dist worksteal)
 background computing "${COMPUTING[@]}" -m "not long" \
     tests/{simulation,property,attacks,applications} "${QUICK_SEEDED[@]/#/--ignore=}"
 scripts/test.sh
 background editors "${PYTEST[@]}" -m "not long" tests/editors
-stage "slow unit tests" pytest -p tests.rare_collections -n 2 --dist worksteal -m slow tests/unit
+stage "slow unit tests" pytest -n 2 --dist worksteal -m slow tests/unit
 # The interop tests mostly wait for real agents, so they come first and overlap with the rest.
 stage "contract, conformance, interop" \
     pytest -n 3 --dist loadscope --no-loadscope-reorder tests/interop tests/contract tests/conformance
