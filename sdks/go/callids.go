@@ -67,7 +67,7 @@ func (t *Turn) describe(next *call, id callID, isCommand bool) {
 	next.metadata[operationMetadata] = id.id
 	next.metadata[nestedMetadata] = strings.Join([]string{id.id, id.earlierID, id.retryPosition, digit(isCommand), digit(t.isOfJob())}, ",")
 	if id.retryPosition != "0" && t.isStrict() {
-		next.metadata[nestedMetadata] += ",0,1"
+		next.metadata[nestedMetadata] += ",0,1," + t.ignored.hash()
 	}
 }
 

@@ -12,6 +12,9 @@ import (
 	"strings"
 )
 
+// droppedChars is the length of the hash of the dropped fields.
+const droppedChars = 8
+
 // unknownField is the error for a field that the work must wait for.
 type unknownField struct{ path, name string }
 
@@ -36,6 +39,21 @@ func (f *ignoredFields) check(typeURL string, payload []byte, value any) error {
 		f.dropped = incompleteRecords(typeURL, payload, value)
 	}
 	return refuseUnknown(typeURL, payload, value, f.names...)
+}
+
+// hash identifies the names of the dropped fields. It is empty if there are none.
+func (f *ignoredFields) hash() string {
+	var names []string
+	for _, each := range f.dropped {
+		for _, field := range each.unknown {
+			names = append(names, field.name)
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	slices.Sort(names)
+	return digest(slices.Compact(names)...)[:droppedChars]
 }
 
 // refuseUnknown returns an error if a field that is not ignored was dropped when value was decoded from a payload.

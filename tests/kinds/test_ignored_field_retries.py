@@ -102,8 +102,8 @@ def release(*, is_new, fails):
     return system
 
 
-async def ignore(cluster, **options):
-    request = IgnoreFieldRequest(system="shop", actor="cashier", action="charge", field="tip", **options)
+async def ignore(cluster, field="tip", **options):
+    request = IgnoreFieldRequest(system="shop", actor="cashier", action="charge", field=field, **options)
     await cluster.client().unary("Actors.IgnoreField", request, None)
 
 
@@ -230,3 +230,78 @@ def test_retry_fails_if_a_node_without_signatures_has_stored_the_first_calls(mon
         assert ({"call": 1}, 1) == await outcome(cluster)
 
     simulate(release(is_new=True, fails=True), scenario)
+
+
+def resuming_release(fields, *, stops_at=None):
+    """A job books its steps by nested calls, and skips those that an earlier attempt has booked."""
+    system, _ = shop()
+    bill_class = make_dataclass("Bill", [("target", str), *[(name, int) for name in fields]])
+
+    @system.actor("cashier", concurrent=True)
+    class Cashier:
+        @action
+        async def charge(self, ctx: Context, bill: bill_class):
+            target = ctx.actor("shop", bill.target)
+            for step in range(await target.count(), 3):
+                assert step != stops_at
+                await target.book(f"{bill.target} {step}")
+
+    @system.actor("single", state=dict)
+    class Single:
+        @action
+        def book(self, ctx: Context, item: str) -> None:
+            ctx.state[item] = 1
+            ctx.effect("account", "book", item, keep=True)
+
+        @action
+        def count(self, ctx: Context) -> int:
+            return len(ctx.state)
+
+    @system.actor("crdt", state=ORSet)
+    class Crdt:
+        count = Single.count
+
+        @action
+        def book(self, ctx: Context, item: str) -> None:
+            ctx.state.add(item)
+            ctx.effect("account", "book", item, keep=True)
+
+    @system.actor("piping", state=dict)
+    class Piping:
+        count = Single.count
+
+        @action
+        def book(self, ctx: Context, item: str):
+            ctx.state[item] = 1
+            return ctx.pipe("account", "book", item)
+
+    return system
+
+
+@pytest.mark.parametrize("first", [["tip", "fee"], ["fee"], []], ids="+".join)
+@pytest.mark.parametrize("second", [["tip", "fee"], ["fee"], []], ids="+".join)
+def test_job_resumes_unless_its_attempts_have_read_other_fields(first, second):
+    targets = ["single", "crdt", "piping"]
+
+    async def roll_out(cluster, fields, **options):
+        cluster.restart("n1", resuming_release(fields, **options))
+        await cluster.recover()
+
+    async def scenario(cluster):
+        await roll_out(cluster, [], stops_at=0)
+        await ignore(cluster)
+        await ignore(cluster, field="fee")
+        for target in targets:
+            await cluster.client().submit("shop", "cashier", "charge", {"target": target, "tip": 1, "fee": 2})
+        await roll_out(cluster, first, stops_at=1)
+        await retry_dead_letters(cluster)
+        await roll_out(cluster, second)
+        for name in {*first} - {*second}:
+            await ignore(cluster, field=name)
+        await cluster.advance("1h")
+        steps, refused = (3, 0) if first == second else (1, len(targets))
+        assert (Counter(f"{each} {step}" for each in targets for step in range(steps)), refused) == await outcome(
+            cluster
+        )
+
+    simulate(resuming_release(["tip", "fee"]), scenario)

@@ -14,6 +14,7 @@ export const RAISED_METADATA = 'crdtmesh.raised'
 const SEPARATOR = '\x1f'
 /** The length of the prefix that the ids of one task's calls of one action share. */
 const FAMILY_CHARS = 12
+const DROPPED_CHARS = 8
 
 type Strings = Readonly<Record<string, string>>
 type Payload = [typeUrl: string, payload: Uint8Array]
@@ -25,6 +26,9 @@ export class CallIds {
   readonly #scope: string | undefined
   readonly #isOfJob: boolean
   readonly #isRetry: boolean
+  /** This attempt or an earlier one may lack a field, so their calls may have other arguments. */
+  readonly #isStrict: boolean
+  readonly #dropped: string
   readonly #counts = new Map<string, number>()
   /**
    * The metadata of the calls that are in doubt, for each named request. There are several only if equal calls have
@@ -34,14 +38,14 @@ export class CallIds {
 
   /**
    * @param aliases The stored names of renamed actors and actions; see `TurnBatch.aliases`.
-   * @param isStrict This attempt or an earlier one may lack a field, so their calls may have other arguments.
+   * @param dropped The sorted names of the fields that the turn's argument was read without.
    */
   constructor(
     self: ActorName,
     { operationId, attempt, metadata }: { operationId: string; attempt: number; metadata: Strings },
     repeatsCalls: boolean,
     private readonly aliases: Strings,
-    private readonly isStrict = false,
+    dropped: string[] = [],
   ) {
     const { system, name, parent } = this.#stored(self)
     // Without an operation id no later attempt can be recognized, so the ids are random.
@@ -51,7 +55,9 @@ export class CallIds {
     this.#scope = metadata['crdtmesh.scope']
     const [ownId, , , , isOfJob] = metadata['crdtmesh.nested']?.split(',') ?? []
     this.#isOfJob = Boolean(this.#scope) || (ownId === operationId && isOfJob === '1')
-    this.#isRetry = attempt > 1 || isStrict // a restart may have reset the attempts
+    this.#isStrict = dropped.length > 0 || 'crdtmesh.strict' in metadata
+    this.#dropped = dropped.length ? digest(...dropped).slice(0, DROPPED_CHARS) : ''
+    this.#isRetry = attempt > 1 || this.#isStrict // a restart may have reset the attempts
   }
 
   /** Makes one call. After the outcome `unknown`, equal named calls get the same id until one of them succeeds. */
@@ -100,7 +106,7 @@ export class CallIds {
   }
 
   #metadata(id: string, earlierId: string, position: number): Strings {
-    const strict = this.isStrict && position ? ',0,1' : ''
+    const strict = this.#isStrict && position ? `,0,1,${this.#dropped}` : ''
     return {
       'crdtmesh.operation': id,
       'crdtmesh.nested': `${id},${earlierId},${position},0,${Number(this.#isOfJob)}${strict}`,

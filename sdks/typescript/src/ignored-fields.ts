@@ -17,9 +17,10 @@ export function recordDropped(turn: object, dropped: Dropped[]): void {
   if (dropped.length) droppedByTurn.set(turn, structuredClone(dropped)) // the handler may edit its argument
 }
 
-/** Whether this attempt or an earlier one may lack a field, so that their nested calls may differ. */
-export function isStrict(turn: { metadata: Readonly<Record<string, string>> }): boolean {
-  return droppedByTurn.has(turn) || 'crdtmesh.strict' in turn.metadata
+/** Returns the sorted names of the fields that a turn's argument was read without. */
+export function droppedNames(turn: object): string[] {
+  const names = droppedByTurn.get(turn)?.flatMap(({ fields }) => Object.keys(fields))
+  return [...new Set(names)].sort()
 }
 
 /**
