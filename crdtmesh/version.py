@@ -6,7 +6,7 @@ TYPE_CHECKING = False  # see the package's `__init__`
 if TYPE_CHECKING:
     from typing import Final
 
-__version__: Final = "0.9.0"
+__version__: Final = "1.0.0"
 
 
 def is_compiled() -> bool:
