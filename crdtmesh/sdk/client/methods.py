@@ -844,6 +844,9 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         begin = addresses.index(self.address) + 1 if self.address in addresses else 0
         return (StateClient(at(each, self.timeout)) for each in itertools.cycle(addresses[begin:] + addresses[:begin]))
 
+    def _has_ended(self) -> bool:
+        return self._stream.has_ended
+
     def _watch_register(self, system: str, key: str) -> AsyncGenerator[WatchEvent, None]:
         return ClientMethods.watch(self, system, key, type_name="LWWRegister", interval_ms=0)
 

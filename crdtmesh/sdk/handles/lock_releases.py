@@ -9,8 +9,8 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Awaitable, Callable
-from typing import Final
+from collections.abc import Awaitable, Callable, Coroutine
+from typing import Any, Final
 
 from crdtmesh.sdk.errors import CallError
 
@@ -72,6 +72,29 @@ class LockReleases:
         finally:
             if attempt.cancel():
                 await asyncio.wait([attempt])
-        if attempt.cancelled():
-            raise TimeoutError
-        attempt.result()
+            error = TimeoutError() if attempt.cancelled() else attempt.exception()  # unread, asyncio would log it
+        if error is not None:
+            raise error
+
+
+async def run_to_end(cleanup: Callable[[], Coroutine[Any, Any, None]]) -> None:
+    """Runs an idempotent cleanup that has its own timeout, and defers the caller's cancellations until it has ended.
+
+    With `asyncio.shield`, the caller would continue at once, and might end the program before the cleanup.
+    """
+    loop = asyncio.get_running_loop()
+    cancellation: asyncio.CancelledError | None = None
+    for _ in range(2):  # when `asyncio.run` ends, it cancels every task once, and then waits for the caller
+        task = loop.create_task(cleanup())
+        while not task.done():
+            try:
+                await asyncio.wait([task])
+            except asyncio.CancelledError as error:
+                cancellation = error
+        if not task.cancelled():
+            break
+    try:
+        task.result()
+    finally:
+        if cancellation is not None:
+            raise cancellation

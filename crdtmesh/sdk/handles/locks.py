@@ -20,6 +20,7 @@ import random
 import socket
 import time
 from collections.abc import Callable, Iterator
+from functools import partial
 from types import TracebackType
 from typing import TYPE_CHECKING, Final
 
@@ -27,7 +28,7 @@ from crdtmesh.common.durations import Duration, seconds
 from crdtmesh.common.lock_tickets import KEY_PREFIX
 from crdtmesh.sdk.errors import CallError, InvalidRequest, LockLost, LockTaken
 from crdtmesh.sdk.handles.lock_queue import LockQueue, Watch, is_refusal
-from crdtmesh.sdk.handles.lock_releases import LockReleases
+from crdtmesh.sdk.handles.lock_releases import LockReleases, run_to_end
 from crdtmesh.sdk.transport import in_process
 
 if TYPE_CHECKING:
@@ -55,6 +56,9 @@ _RETRY_S_MAX: Final = 0.5
 _MOVE_S: Final = 0.05
 """Pause before a renewal is retried at the next address. It avoids a busy loop if all nodes are down."""
 
+# How often a closed client retries a release, each time at the next address.
+_CLOSED_RETRIES_MAX: Final = 3
+
 _RANDOM: Final = random.SystemRandom()  # it has no state that a fork or a simulated run could inherit
 
 
@@ -69,6 +73,7 @@ class Lock:
         watch: opens the watch that wakes a waiter.
         node: calls the node, which then runs the queue if it can.
         releases: shared by the locks of one client.
+        is_closed: returns whether the client's connection has ended permanently.
 
     Attributes:
         token: the fencing token; 0 until the lock is acquired.
@@ -88,6 +93,7 @@ class Lock:
         watch: Watch | None = None,
         node: Unary | None = None,
         releases: LockReleases | None = None,
+        is_closed: Callable[[], bool] = lambda: False,
     ) -> None:
         ttl_s = seconds("ttl", ttl)
         if ttl_s < TTL_S_MIN:
@@ -101,6 +107,7 @@ class Lock:
         self._watch = watch
         self._node = node
         self._releases = releases or LockReleases()
+        self._is_closed = is_closed
         self._is_taking = False
         self._leaving_queue: asyncio.Task[None] | None = None
         # The end of the lease on the event loop's clock, and on the monotonic clock. The second is for `check`, because
@@ -150,10 +157,12 @@ class Lock:
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
-        await self._leave()
+        try:
+            await self._leave()
+        finally:
+            is_ours = self._has_cancelled and self._holder is not None and self._holder.uncancel() <= self._cancelled
         if not self._lost or self._holder is None:
             return
-        is_ours = self._has_cancelled and self._holder.uncancel() <= self._cancelled
         if kind is None or (is_ours and kind is asyncio.CancelledError):
             raise LockLost(self._lost) from error
 
@@ -201,14 +210,17 @@ class Lock:
         except (Exception, asyncio.CancelledError) as error:
             # A cancelled attempt may have acquired the lock. Release it, or others would wait for the whole ttl.
             must_release = self._may_have_it and isinstance(error, asyncio.CancelledError)
-            try:
-                if must_release:
-                    await self._release()
-            finally:
-                await queue.leave()
+            await run_to_end(partial(self._withdraw, queue, must_release=must_release))
             raise
         self._leaving_queue = asyncio.create_task(queue.leave())  # the holder's work need not wait for this
         return token
+
+    async def _withdraw(self, queue: LockQueue, *, must_release: bool) -> None:
+        try:
+            if must_release:
+                await self._release()
+        finally:
+            await queue.leave()
 
     async def _try(self, queue: LockQueue) -> int:
         clock = asyncio.get_running_loop().time
@@ -310,22 +322,42 @@ class Lock:
             self._has_cancelled = self._holder.cancel()
 
     async def _leave(self) -> None:
-        """Stops renewing, and releases the lock unless `_renew` has found it lost."""
+        """Stops renewing, and releases the lock unless `_renew` has found it lost. A cancellation waits for that."""
         has_expired, self._until_monotonic = self._has_expired(), math.inf
         if self._renewal is not None and not self._lost:
             self._renewal.cancel()
+        must_release = not self._lost
+        if must_release and has_expired:
+            self._lost = self._expired()
+        await run_to_end(partial(self._clean_up, must_release=must_release))
+
+    async def _clean_up(self, *, must_release: bool) -> None:
+        if self._renewal is not None:
             await asyncio.wait([self._renewal])
-        if not self._lost:
-            self._lost = self._expired() if has_expired else ""
+        if must_release:
             await self._release()
         if self._leaving_queue is not None:
-            await self._leaving_queue
+            await asyncio.wait([self._leaving_queue])
 
     async def _release(self) -> None:
         """Releases the lock. If that fails, the lock becomes free when its ttl expires."""
-        reason = await self._releases.run(lambda: self._write(self._me, None))
+        reason = await self._releases.run(self._write_release)
         if reason is not None and self.token:  # a failure to acquire the lock is reported by its own error
             log.warning("lock %s may stay taken until its ttl ends, because its release failed: %s", self, reason)
+
+    async def _write_release(self) -> None:
+        """Clears the register. If the client is closed before it has the response, uses a separate connection."""
+        others = self._others()
+        for retries_left in range(_CLOSED_RETRIES_MAX, -1, -1):
+            if self._is_closed():
+                self._state = next(others)
+            try:
+                await self._write(self._me, None)
+            except CallError:
+                if not retries_left or not self._is_closed():
+                    raise
+            else:
+                return
 
 
 def _own_place() -> str:

@@ -53,6 +53,10 @@ class Handles(abc.ABC, Generic[Mode]):
     def _watch_register(self, system: str, key: str) -> AsyncGenerator[Any, None]:
         """Yields the `WatchEvent`s of a register without delay, asynchronously even on the blocking client."""
 
+    @abc.abstractmethod
+    def _has_ended(self) -> bool:
+        """Whether the client's connection has ended permanently."""
+
     @cached_property
     def _lock_releases(self) -> LockReleases:
         return LockReleases()
@@ -87,6 +91,7 @@ class Handles(abc.ABC, Generic[Mode]):
             watch=self._watch_register,
             node=state._unary,
             releases=self._lock_releases,
+            is_closed=self._has_ended,
         )
 
     def counter(

@@ -137,6 +137,11 @@ class NodeStream:
         self.loop, self._thread = asyncio.get_running_loop(), get_ident()
         self._task = self.loop.create_task(self._keep_connected())
 
+    @property
+    def has_ended(self) -> bool:
+        """Whether the stream was closed, or its task was cancelled, as happens when `asyncio.run` ends."""
+        return self._is_closed or (self._task is not None and self._task.cancelling() > 0)
+
     def begin_close(self) -> None:
         """Starts to close the connection. This is enough if no call is in flight."""
         if self._is_closed:
