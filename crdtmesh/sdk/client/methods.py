@@ -52,6 +52,7 @@ from crdtmesh.sdk.errors import CallError, UnknownActor
 from crdtmesh.sdk.handles.makers import Handles
 from crdtmesh.sdk.modes import ANY_CLASS, method, stream
 from crdtmesh.sdk.state import StateClient
+from crdtmesh.sdk.transport.backlog import Backlog
 from crdtmesh.sdk.transport.connection import target_of
 from crdtmesh.sdk.transport.messages import message_of
 from crdtmesh.sdk.transport.node_stream import NodeStream
@@ -843,6 +844,9 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         addresses = self.addresses
         begin = addresses.index(self.address) + 1 if self.address in addresses else 0
         return (StateClient(at(each, self.timeout)) for each in itertools.cycle(addresses[begin:] + addresses[:begin]))
+
+    def _backlog(self) -> Backlog:
+        return self._stream.backlog
 
     def _has_ended(self) -> bool:
         return self._stream.has_ended

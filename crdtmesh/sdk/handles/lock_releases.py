@@ -2,7 +2,8 @@
 
 Thousands of releases that begin together take longer than any fixed timeout that a program's exit could tolerate. So
 the timeout counts from the client's latest successful write to any lock, and only a cluster that answers none of them
-reaches it. Acquisitions and renewals count too, because a release may be queued behind thousands of them.
+reaches it. Acquisitions and renewals count too, because a release may be queued behind thousands of them. For the
+same reason, so do the client's other unary calls, if they began before its latest release.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, Final
 
 from crdtmesh.sdk.errors import CallError
+from crdtmesh.sdk.transport.backlog import Backlog
 
 _SILENCE_S: Final = 2.0
 
@@ -26,7 +28,8 @@ _ATTEMPTS_MAX: Final = 3
 class LockReleases:
     """Runs releases in their order, a limited number at a time."""
 
-    def __init__(self) -> None:
+    def __init__(self, backlog: Backlog | None = None) -> None:
+        self._backlog = backlog or Backlog()
         self._loop: asyncio.AbstractEventLoop | None = None
         self._slots = asyncio.Semaphore(_IN_FLIGHT_MAX)
         self._succeeded_s = -math.inf
@@ -38,18 +41,18 @@ class LockReleases:
             self._loop = loop
             self._slots = asyncio.Semaphore(_IN_FLIGHT_MAX)
             self._succeeded_s = -math.inf
-        began_s = loop.time()
+        began_s = self._backlog.mark_s = loop.time()
         reason = "nobody answered in time"
         async with self._slots:
             for _ in range(_ATTEMPTS_MAX):
-                succeeded_s = self._succeeded_s
+                progress_s = self._progress_s()
                 if self._time_left_s(began_s) <= 0:
                     break
                 try:
                     await self._attempt(release, began_s)
                 except (CallError, TimeoutError) as error:
                     reason = str(error) or reason
-                    if self._succeeded_s == succeeded_s:
+                    if self._progress_s() == progress_s:
                         break
                 else:
                     self.record_success()
@@ -60,8 +63,11 @@ class LockReleases:
         """Records that a majority has answered a write to one of the client's locks."""
         self._succeeded_s = asyncio.get_running_loop().time()
 
+    def _progress_s(self) -> float:
+        return max(self._succeeded_s, self._backlog.answered_s)
+
     def _time_left_s(self, began_s: float) -> float:
-        return max(began_s, self._succeeded_s) + _SILENCE_S - asyncio.get_running_loop().time()
+        return max(began_s, self._progress_s()) + _SILENCE_S - asyncio.get_running_loop().time()
 
     async def _attempt(self, release: Callable[[], Awaitable[object]], began_s: float) -> None:
         """Waits while other writes succeed, because a retry would queue behind all of the client's requests again."""

@@ -14,6 +14,7 @@ from crdtmesh.sdk.handles.lock_releases import LockReleases
 from crdtmesh.sdk.handles.locks import TTL_S, Lock
 from crdtmesh.sdk.live.any_class import T
 from crdtmesh.sdk.modes import ANY_CLASS, Runner
+from crdtmesh.sdk.transport.backlog import Backlog
 
 if TYPE_CHECKING:
     from crdtmesh.sdk.state import StateClient
@@ -57,9 +58,13 @@ class Handles(abc.ABC, Generic[Mode]):
     def _has_ended(self) -> bool:
         """Whether the client's connection has ended permanently."""
 
+    @abc.abstractmethod
+    def _backlog(self) -> Backlog:
+        """Returns the progress of the client's unary calls."""
+
     @cached_property
     def _lock_releases(self) -> LockReleases:
-        return LockReleases()
+        return LockReleases(self._backlog())
 
     def lock(self, system: str, name: str, *, ttl: Duration = TTL_S, wait: Duration | None = None) -> Lock:
         """Returns a lock for one use: `async with client.lock("shops", "stocktaking") as token:`, or `with`.

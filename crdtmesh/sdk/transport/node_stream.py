@@ -32,6 +32,7 @@ from crdtmesh.sdk.errors import (
     StorageFailed,
 )
 from crdtmesh.sdk.transport import in_process
+from crdtmesh.sdk.transport.backlog import Backlog
 from crdtmesh.sdk.transport.calls import Calls, PendingCall, is_refused_for_store, is_refused_while_draining
 from crdtmesh.sdk.transport.connect_failures import ClientUnusable, ConnectFailures
 from crdtmesh.sdk.transport.connection import (
@@ -92,6 +93,7 @@ class NodeStream:
         loop: the event loop of this stream. It is cached because calls need it several times, and `get_running_loop`
             makes a system call up to Python 3.11.
         watches: the gRPC calls that watch state. They make an otherwise idle client probe its node.
+        backlog: the progress of the unary calls that are ahead of a lock's release.
     """
 
     def __init__(self, addresses: Sequence[str], *, in_flight_max: int, hint: str = "") -> None:
@@ -99,6 +101,7 @@ class NodeStream:
         self.channel: Any = None
         self.loop: asyncio.AbstractEventLoop | None = None
         self.watches: WeakSet[Any] = WeakSet()
+        self.backlog = Backlog()
         self._thread = 0
         self._addresses = addresses
         self._failures = ConnectFailures(addresses, hint)
@@ -272,7 +275,8 @@ class NodeStream:
             loop = self._check_open()
             if not self._is_connected.is_set():
                 await self.connected(deadline)
-            left_s = max(deadline - loop.time(), 0.001)
+            began_s = loop.time()
+            left_s = max(deadline - began_s, 0.001)
             self._unary += 1
             self._lock_waits += is_lock_wait
             channel, calls = self.channel, self._unary_calls
@@ -304,6 +308,7 @@ class NodeStream:
                     # This response proves that the node is alive. Its stream must not be dropped as silent just because
                     # all actor calls are waiting, for example for a majority.
                     self._heard_at = loop.time()
+                self.backlog.record_answer(began_s, loop.time)
                 return answer
             finally:
                 self._unary -= 1

@@ -1,0 +1,54 @@
+"""A lock's release waits for the client's earlier requests, but not for later ones."""
+
+import asyncio
+
+from crdtmesh.common.lock_tickets import KEY_PREFIX
+from crdtmesh.sdk import Context, System, action
+from crdtmesh.sdk.transport.unary import UnaryCalls
+from crdtmesh.testing import simulated
+
+system = System("shop")
+
+
+@system.actor("clerk")
+class Clerk:
+    @action
+    def rest(self, ctx: Context) -> None:
+        pass
+
+
+@simulated(system, seeds=1)
+async def test_release_behind_many_updates_succeeds(cluster, monkeypatch):
+    client, line, call = cluster.client("n1"), asyncio.Lock(), UnaryCalls.call
+    await client.invoke("shop", "clerk", "rest")
+
+    async def call_in_turn(*arguments, **options):
+        async with line:
+            await asyncio.sleep(0.1)
+        return await call(*arguments, **options)
+
+    with monkeypatch.context() as patch:
+        async with client.lock("shop", "door", ttl=600):
+            patch.setattr(UnaryCalls, "call", call_in_turn)
+            updates = asyncio.gather(*[client.counter("shop", f"c{number}").increment(1) for number in range(50)])
+            await asyncio.sleep(0.01)
+        await updates
+    assert await client.state.get("shop", KEY_PREFIX + "door", "LWWRegister") is None
+
+
+@simulated(system, seeds=1)
+async def test_local_reads_do_not_prolong_a_release_without_a_majority(cluster):
+    client, clock = cluster.client("n1"), asyncio.get_running_loop().time
+    await client.invoke("shop", "clerk", "rest")
+
+    async def read():
+        for _ in range(50):
+            await client.counter("shop", "milk").get()
+            await asyncio.sleep(0.1)
+
+    async with client.lock("shop", "door", ttl=600):
+        cluster.partition("n1")
+        reads, began_s = asyncio.create_task(read()), clock()
+    assert clock() - began_s < 2.1
+    await reads
+    cluster.heal()
