@@ -66,8 +66,8 @@ func (t *Turn) identify(next *call, argument any, isCommand bool) (ended func(er
 func (t *Turn) describe(next *call, id callID, isCommand bool) {
 	next.metadata[operationMetadata] = id.id
 	next.metadata[nestedMetadata] = strings.Join([]string{id.id, id.earlierID, id.retryPosition, digit(isCommand), digit(t.isOfJob())}, ",")
-	if id.retryPosition != "0" && t.isStrict() {
-		next.metadata[nestedMetadata] += ",0,1," + t.ignored.hash()
+	if isStrict, dropped := id.retryPosition != "0" && t.isStrict(), t.ignored.hash(); isStrict || dropped != "" {
+		next.metadata[nestedMetadata] += ",0," + digit(isStrict) + "," + dropped
 	}
 }
 

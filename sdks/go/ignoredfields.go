@@ -41,19 +41,19 @@ func (f *ignoredFields) check(typeURL string, payload []byte, value any) error {
 	return refuseUnknown(typeURL, payload, value, f.names...)
 }
 
-// hash identifies the names of the dropped fields. It is empty if there are none.
+// hash identifies the paths of the dropped fields. It is empty if there are none.
 func (f *ignoredFields) hash() string {
-	var names []string
+	var paths []string
 	for _, each := range f.dropped {
 		for _, field := range each.unknown {
-			names = append(names, field.name)
+			paths = append(paths, each.fullPath()+"."+field.name)
 		}
 	}
-	if len(names) == 0 {
+	if len(paths) == 0 {
 		return ""
 	}
-	slices.Sort(names)
-	return digest(slices.Compact(names)...)[:droppedChars]
+	slices.Sort(paths)
+	return digest(paths...)[:droppedChars]
 }
 
 // refuseUnknown returns an error if a field that is not ignored was dropped when value was decoded from a payload.

@@ -29,7 +29,7 @@ func TestIgnoredFieldIsDroppedAndKeepsTheIDsOfRequests(t *testing.T) {
 	expectEqual(t, newJob, oldJob)
 	expectEqual(t, newCall[0], oldCall[0])
 	expectEqual(t, "0,1,1", strings.Join(newCall[2:], ","))
-	expectEqual(t, "1,1,1,0,1,"+digest("Tip")[:8], strings.Join(oldCall[2:], ","))
+	expectEqual(t, "1,1,1,0,1,"+digest("[0].Tip", "[1].Tip")[:8], strings.Join(oldCall[2:], ","))
 }
 
 func TestCallsAreStrictAfterAnAttemptThatMayHaveLackedAField(t *testing.T) {

@@ -305,3 +305,67 @@ def test_job_resumes_unless_its_attempts_have_read_other_fields(first, second):
         )
 
     simulate(resuming_release(["tip", "fee"]), scenario)
+
+
+def tipping_release(levels, *, fails):
+    """The bill or its item may have a tip. With `is_named`, the first call is named if the release has no tip."""
+    system, _ = shop()
+    item_class = make_dataclass("Item", [("cents", int), ("tip", int)][: 1 + ("item" in levels)])
+    bill_class = make_dataclass(
+        "Bill", [("item", item_class), ("is_named", bool), ("tip", int)][: 2 + ("bill" in levels)]
+    )
+
+    @system.actor("cashier", concurrent=True)
+    class Cashier:
+        @action
+        async def charge(self, ctx: Context, bill: bill_class):
+            name = "first" if bill.is_named and not levels else ""
+            total = bill.item.cents + getattr(bill, "tip", 0) + getattr(bill.item, "tip", 0)
+            await ctx.actor("shop", "account", operation_id=name).book(total)
+            assert not fails
+
+    return system
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "is_named", "total"),
+    [("bill", "", False, 101), ("item", "bill", False, 110), ("", "bill item", True, 100)],
+)
+def test_fields_of_one_name_and_named_calls_do_not_hide_another_release(first, second, is_named, total):
+    async def roll_out(cluster, levels, *, fails):
+        cluster.restart("n1", tipping_release(levels, fails=fails))
+        await cluster.recover()
+        if levels != "bill item":
+            await ignore(cluster)
+
+    async def scenario(cluster):
+        await roll_out(cluster, first, fails=True)
+        bill = {"item": {"cents": 100, "tip": 10}, "tip": 1, "is_named": is_named}
+        await cluster.client().submit("shop", "cashier", "charge", bill)
+        await cluster.advance(10)
+        await roll_out(cluster, second, fails=False)
+        assert ({total: 1}, 1) == await outcome(cluster)
+
+    simulate(tipping_release("bill item", fails=True), scenario)
+
+
+def test_queued_jobs_that_wait_for_a_returning_member_run_afterwards():
+    async def scenario(cluster):
+        await deploy_hosts(cluster, fails=True)
+        await ignore(cluster)
+        await charge(cluster, ["call"] * 16, is_job=True)
+        for node in cluster.names:
+            cluster.crash(node)
+            await wait(6)
+            await cluster.recover()
+        await deploy_hosts(cluster, fails=False)
+        await retry_dead_letters(cluster)
+        await wait(20)
+        assert ({"call": 16}, 0) == await outcome(cluster)
+
+    async def deploy_hosts(cluster, *, fails):
+        for node in cluster.names:
+            cluster.restart(f"{node}.host", release(is_new=False, fails=fails))
+        await cluster.recover()
+
+    simulate(release(is_new=True, fails=True), scenario, count=3)

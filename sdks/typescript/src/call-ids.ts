@@ -38,7 +38,7 @@ export class CallIds {
 
   /**
    * @param aliases The stored names of renamed actors and actions; see `TurnBatch.aliases`.
-   * @param dropped The sorted names of the fields that the turn's argument was read without.
+   * @param dropped The sorted paths of the fields that the turn's argument was read without.
    */
   constructor(
     self: ActorName,
@@ -56,7 +56,7 @@ export class CallIds {
     const [ownId, , , , isOfJob] = metadata['crdtmesh.nested']?.split(',') ?? []
     this.#isOfJob = Boolean(this.#scope) || (ownId === operationId && isOfJob === '1')
     this.#isStrict = dropped.length > 0 || 'crdtmesh.strict' in metadata
-    this.#dropped = dropped.length ? digest(...dropped).slice(0, DROPPED_CHARS) : ''
+    this.#dropped = dropped.length ? digest(dropped.join(SEPARATOR)).slice(0, DROPPED_CHARS) : ''
     this.#isRetry = attempt > 1 || this.#isStrict // a restart may have reset the attempts
   }
 
@@ -106,7 +106,8 @@ export class CallIds {
   }
 
   #metadata(id: string, earlierId: string, position: number): Strings {
-    const strict = this.#isStrict && position ? `,0,1,${this.#dropped}` : ''
+    const isStrict = this.#isStrict && position > 0
+    const strict = isStrict || this.#dropped ? `,0,${Number(isStrict)},${this.#dropped}` : ''
     return {
       'crdtmesh.operation': id,
       'crdtmesh.nested': `${id},${earlierId},${position},0,${Number(this.#isOfJob)}${strict}`,

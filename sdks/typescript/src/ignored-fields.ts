@@ -7,6 +7,8 @@ type Payload = [typeUrl: string, payload: Uint8Array]
 
 /** An object of an argument, and the fields that were removed from it. */
 export interface Dropped {
+  /** The keys and indexes that lead to the object. */
+  path: (string | number)[]
   read: JsonObject
   fields: JsonObject
 }
@@ -17,10 +19,12 @@ export function recordDropped(turn: object, dropped: Dropped[]): void {
   if (dropped.length) droppedByTurn.set(turn, structuredClone(dropped)) // the handler may edit its argument
 }
 
-/** Returns the sorted names of the fields that a turn's argument was read without. */
-export function droppedNames(turn: object): string[] {
-  const names = droppedByTurn.get(turn)?.flatMap(({ fields }) => Object.keys(fields))
-  return [...new Set(names)].sort()
+/** Returns the sorted paths of the fields that a turn's argument was read without. */
+export function droppedPaths(turn: object): string[] {
+  const dropped = droppedByTurn.get(turn) ?? []
+  return dropped
+    .flatMap(({ path, fields }) => Object.keys(fields).map((name) => JSON.stringify([...path, name])))
+    .sort()
 }
 
 /**

@@ -213,10 +213,13 @@ export function refuseUnknown(
   const awaited = unknown.find((name) => !ignored.includes(name))
   if (awaited !== undefined) throw new UnknownField(awaited)
   const dropped = partsOf(value).flatMap(([step, part]) =>
-    refuseUnknown(part, shape.at(step, part), codeNames, ignored),
+    refuseUnknown(part, shape.at(step, part), codeNames, ignored).map((each) => ({
+      ...each,
+      path: [step, ...each.path],
+    })),
   )
   if (unknown.length && isObject(value)) {
-    dropped.push({ read: value, fields: Object.fromEntries(unknown.map((name) => [name, value[name]])) })
+    dropped.push({ path: [], read: value, fields: Object.fromEntries(unknown.map((name) => [name, value[name]])) })
     for (const name of unknown) delete value[name]
   }
   return dropped
