@@ -114,7 +114,10 @@ class Client(ClientMethods[Blocking]):
         return self._stream.run_inline(call)
 
     def _run(self, call: Coroutine[Any, Any, T], /) -> T:
-        return self._run_inline(call) if getattr(call, "__qualname__", "") in _INLINE else self.run(call)
+        name = getattr(call, "__qualname__", "")
+        if self._is_closed and name == "Lock._leave":  # otherwise the lock would be renewed until the process ends
+            return run_in_background(call)
+        return self._run_inline(call) if name in _INLINE else self.run(call)
 
     def _open_for(self, call: Coroutine[Any, Any, Any]) -> None:
         if not self._is_open or is_forked_after_connect():

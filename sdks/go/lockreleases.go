@@ -22,16 +22,23 @@ var errReleaseUnanswered = errors.New("nobody answered in time")
 
 // lockReleases runs the lock releases of one client, a limited number at a time. Thousands of them take longer than any
 // fixed timeout that a program's exit could tolerate, so the timeout counts from the latest successful write to any lock.
-// Acquisitions and renewals count too, because a release may be queued behind thousands of them.
+// Acquisitions and renewals count too, because a release may be queued behind thousands of them. For the same
+// reason, so do the client's other unary calls, if they began before that write or before the releases.
 type lockReleases struct {
 	once        sync.Once
 	slots       chan struct{}
 	succeededAt atomic.Pointer[time.Time]
+	markAt      atomic.Pointer[time.Time] // the calls that began by then count
+	pending     atomic.Int64
 }
 
 // run runs an idempotent release, even if the context has ended.
 func (r *lockReleases) run(ctx context.Context, release func(context.Context) error) error {
 	beganAt := time.Now()
+	if r.pending.Add(1) == 1 { // otherwise each new release would let local reads prolong the earlier ones
+		r.markAt.Store(&beganAt)
+	}
+	defer r.pending.Add(-1)
 	r.once.Do(func() { r.slots = make(chan struct{}, releasesInFlightMax) })
 	r.slots <- struct{}{}
 	defer func() { <-r.slots }()
@@ -52,6 +59,16 @@ func (r *lockReleases) run(ctx context.Context, release func(context.Context) er
 func (r *lockReleases) recordSuccess() {
 	now := time.Now()
 	r.succeededAt.Store(&now)
+	r.markAt.Store(&now)
+}
+
+// recordAnswer records the success of a unary call. Calls after the mark do not count, because a node without a
+// majority may answer local reads forever.
+func (r *lockReleases) recordAnswer(askedAt time.Time) {
+	if markAt := r.markAt.Load(); markAt != nil && !askedAt.After(*markAt) {
+		now := time.Now()
+		r.succeededAt.Store(&now)
+	}
 }
 
 func (r *lockReleases) timeLeft(since time.Time) time.Duration {

@@ -65,3 +65,20 @@ func TestASlowReleaseSucceedsWhileOtherLocksAreAcquired(t *testing.T) {
 		}
 	})
 }
+
+func TestOnlyAnswersToEarlierCallsExtendARelease(t *testing.T) {
+	for askedAfter, isReleased := range map[time.Duration]bool{0: true, time.Millisecond: false} {
+		synctest.Test(t, func(t *testing.T) {
+			var releases lockReleases
+			askedAt := time.Now().Add(askedAfter)
+			err := releases.run(t.Context(), func(ctx context.Context) error {
+				for range 10 {
+					pause(ctx, time.Second)
+					releases.recordAnswer(askedAt)
+				}
+				return ctx.Err()
+			})
+			expectEqual(t, isReleased, err == nil)
+		})
+	}
+}

@@ -111,7 +111,11 @@ func askAt[Q, A any](ctx context.Context, mesh *Mesh, node *connection, method s
 		if !isNamed && mesh.calls.hasOther {
 			call = askWatched[Q, A]
 		}
+		askedAt := time.Now()
 		answer, err := call(ctx, node, method, request)
+		if err == nil {
+			mesh.releases.recordAnswer(askedAt)
+		}
 		isRead := method == "crdtmesh.v1.State/Get" || method == "crdtmesh.v1.State/List"
 		if isRead && errors.Is(err, errSilent) {
 			continue

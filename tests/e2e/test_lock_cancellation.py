@@ -54,6 +54,14 @@ else:
     sys.exit("the interrupt was lost")
 """
 
+BLOCKING_CLOSE = """
+import sys
+from crdtmesh.sdk.sync import Client
+
+with Client(sys.argv[1]) as client, client.lock("test", sys.argv[2], ttl=600):
+    client.close()
+"""
+
 CLOSE = "task.cancel(); await client.close()"
 
 PROGRAMS = {
@@ -63,6 +71,7 @@ PROGRAMS = {
     "client_closes_inside_the_block": ASYNC.format(hold_s=600, steps=0, ending=CLOSE),
     "client_closes_during_the_release": ASYNC.format(hold_s=0, steps=2, ending=CLOSE),
     "blocking_client_is_interrupted": BLOCKING,
+    "blocking_client_closes_inside_the_block": BLOCKING_CLOSE,
 }
 
 

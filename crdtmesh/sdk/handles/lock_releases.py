@@ -3,7 +3,7 @@
 Thousands of releases that begin together take longer than any fixed timeout that a program's exit could tolerate. So
 the timeout counts from the client's latest successful write to any lock, and only a cluster that answers none of them
 reaches it. Acquisitions and renewals count too, because a release may be queued behind thousands of them. For the
-same reason, so do the client's other unary calls, if they began before its latest release.
+same reason, so do the client's other unary calls, if they began before that write or before the releases.
 """
 
 from __future__ import annotations
@@ -33,6 +33,7 @@ class LockReleases:
         self._loop: asyncio.AbstractEventLoop | None = None
         self._slots = asyncio.Semaphore(_IN_FLIGHT_MAX)
         self._succeeded_s = -math.inf
+        self._pending = 0
 
     async def run(self, release: Callable[[], Awaitable[object]]) -> str | None:
         """Runs an idempotent release. Returns why it was abandoned, or None if it has succeeded."""
@@ -41,7 +42,16 @@ class LockReleases:
             self._loop = loop
             self._slots = asyncio.Semaphore(_IN_FLIGHT_MAX)
             self._succeeded_s = -math.inf
-        began_s = self._backlog.mark_s = loop.time()
+        began_s = loop.time()
+        if not self._pending:  # otherwise each new release would let local reads prolong the earlier ones
+            self._backlog.mark_s = began_s
+        self._pending += 1
+        try:
+            return await self._retry(release, began_s)
+        finally:
+            self._pending -= 1
+
+    async def _retry(self, release: Callable[[], Awaitable[object]], began_s: float) -> str | None:
         reason = "nobody answered in time"
         async with self._slots:
             for _ in range(_ATTEMPTS_MAX):
@@ -61,7 +71,7 @@ class LockReleases:
 
     def record_success(self) -> None:
         """Records that a majority has answered a write to one of the client's locks."""
-        self._succeeded_s = asyncio.get_running_loop().time()
+        self._succeeded_s = self._backlog.mark_s = asyncio.get_running_loop().time()
 
     def _progress_s(self) -> float:
         return max(self._succeeded_s, self._backlog.answered_s)

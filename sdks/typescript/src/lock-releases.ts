@@ -1,7 +1,8 @@
 /**
  * The lock releases of one client. Thousands of them take longer than any fixed timeout that a program's exit could
  * tolerate, so the timeout counts from the latest successful write to any lock. Acquisitions and renewals count too,
- * because a release may be queued behind thousands of them.
+ * because a release may be queued behind thousands of them. For the same reason, so do the client's other unary calls,
+ * if they began before that write or before the releases.
  */
 
 const SILENCE_MS = 2_000
@@ -21,6 +22,8 @@ export class LockReleases {
   #inFlight = 0
   #waiting: (() => void)[] = []
   #succeededAt = Number.NEGATIVE_INFINITY
+  /** The calls that began by this time count. */
+  #markAt = Number.NEGATIVE_INFINITY
 
   static of(client: object): LockReleases {
     const releases = byClient.get(client) ?? new LockReleases()
@@ -31,6 +34,8 @@ export class LockReleases {
   /** Runs an idempotent release, which must end with its signal. Rejects if the release is abandoned. */
   async run(release: Release): Promise<void> {
     const beganAt = performance.now()
+    // Otherwise each new release would let local reads prolong the earlier ones.
+    if (!this.#inFlight) this.#markAt = beganAt
     if (this.#inFlight < IN_FLIGHT_MAX) this.#inFlight++
     else await new Promise<void>((resolve) => this.#waiting.push(resolve))
     try {
@@ -45,6 +50,15 @@ export class LockReleases {
   /** Records that a majority has answered a write to one of the client's locks. */
   recordSuccess(): void {
     this.#succeededAt = performance.now()
+    this.#markAt = this.#succeededAt
+  }
+
+  /**
+   * Records the success of a unary call. Calls after the mark do not count, because a node without a majority
+   * may answer local reads forever.
+   */
+  recordAnswer(askedAt: number): void {
+    if (askedAt <= this.#markAt) this.#succeededAt = performance.now()
   }
 
   async #retry(release: Release, beganAt: number): Promise<void> {

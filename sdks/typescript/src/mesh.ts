@@ -26,6 +26,7 @@ import { Host } from './host.js'
 import { anyOf, EXISTING, invocation, type SendTerms } from './invocations.js'
 import { JOB_METADATA, JOB_NEW_METADATA, Job, type JobOptions, jobMetadata, patiently } from './jobs.js'
 import { allKeptCalls, type KeptCall, keptCalls, type ScheduleOptions, schedule } from './kept.js'
+import { LockReleases } from './lock-releases.js'
 import { type Lock, type LockOptions, withLock } from './locks.js'
 import { withoutIdentity } from './passed.js'
 import { waitForReplacement } from './silence.js'
@@ -477,7 +478,10 @@ export class Mesh implements Transport {
     for (let storeResends = 0; ; ) {
       const node = await this.node(until - performance.now(), options.signal)
       try {
-        return await node.unary(method, request, until - performance.now(), options.signal)
+        const askedAt = performance.now()
+        const answer = await node.unary(method, request, until - askedAt, options.signal)
+        LockReleases.of(this).recordAnswer(askedAt)
+        return answer
       } catch (reason) {
         const isRead = Object.is(method, State.method.get) || Object.is(method, State.method.list)
         if (isRead && reason instanceof NodeSilent) continue

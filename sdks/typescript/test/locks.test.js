@@ -4,6 +4,7 @@ import { EventEmitter, once } from 'node:events'
 import { test } from 'node:test'
 import { setImmediate as next } from 'node:timers/promises'
 import { MeshError } from '../dist/errors.js'
+import { LockReleases } from '../dist/lock-releases.js'
 import { withLock } from '../dist/locks.js'
 import { setLogger } from '../dist/logging.js'
 import { StateEntry } from '../dist/state.js'
@@ -121,4 +122,23 @@ test('a release that is queued behind many acquisitions succeeds', async (t) => 
   }
   await Promise.all(Array.from({ length: 200 }, () => withLock(entry, () => {}, { ttl: 600 })))
   assert.equal(released, 200)
+})
+
+test('only answers to earlier calls extend a release', async (t) => {
+  let nowMs = 0
+  t.mock.method(performance, 'now', () => nowMs)
+  t.mock.timers.enable({ apis: ['setTimeout'] })
+  const releaseBeside = (askedAt) => {
+    const releases = new LockReleases()
+    return releases.run(async (signal) => {
+      for (let seconds = 0; seconds < 10; seconds++) {
+        nowMs += 1_000
+        t.mock.timers.tick(1_000)
+        releases.recordAnswer(askedAt)
+      }
+      signal.throwIfAborted()
+    })
+  }
+  await releaseBeside(nowMs)
+  await assert.rejects(releaseBeside(nowMs + 1), /nobody answered/)
 })

@@ -52,3 +52,32 @@ async def test_local_reads_do_not_prolong_a_release_without_a_majority(cluster):
     assert clock() - began_s < 2.1
     await reads
     cluster.heal()
+
+
+@simulated(system, seeds=1)
+async def test_later_releases_do_not_let_reads_prolong_an_earlier_one(cluster, monkeypatch):
+    client, clock, call = cluster.client("n1"), asyncio.get_running_loop().time, UnaryCalls.call
+    await client.invoke("shop", "clerk", "rest")
+
+    async def slow_call(*arguments, **options):
+        await asyncio.sleep(0.3)
+        return await call(*arguments, **options)
+
+    async def read():
+        for _ in range(25):
+            await client.counter("shop", "milk").get()
+
+    async def hold(seconds):
+        async with client.lock("shop", f"door{seconds}", ttl=600):
+            await asyncio.sleep(seconds)
+            began_s = clock()
+        return clock() - began_s
+
+    holders = asyncio.gather(*map(hold, range(2, 7)))
+    await asyncio.sleep(1)
+    with monkeypatch.context() as patch:
+        patch.setattr(UnaryCalls, "call", slow_call)
+        cluster.partition("n1")
+        waits_s, _ = await asyncio.gather(holders, read())
+    assert max(waits_s) < 2.4
+    cluster.heal()
