@@ -3,8 +3,10 @@
 from collections import Counter
 from dataclasses import make_dataclass
 from functools import partial
+from typing import TypedDict
 
 import pytest
+from pydantic import create_model
 
 from crdtmesh.runtime.turns import held_outboxes
 from crdtmesh.sdk import Context, ORSet, action, listens
@@ -369,3 +371,46 @@ def test_queued_jobs_that_wait_for_a_returning_member_run_afterwards():
         await cluster.recover()
 
     simulate(release(is_new=True, fails=True), scenario, count=3)
+
+
+def payments(tipped, make):
+    """Returns the annotation of a list of cards and cash, of which the kinds in `tipped` have a tip."""
+    card, cash = (make(kind, {kind: int, **({"tip": int} if kind in tipped else {})}) for kind in ("card", "cash"))
+    return make("Bill", {"payments": list[card | cash]})
+
+
+MAKERS = {
+    "dataclass": lambda name, fields: make_dataclass(name, fields.items()),
+    "typed dict": TypedDict,
+    "model": lambda name, fields: create_model(name, **{field: (kind, ...) for field, kind in fields.items()}),
+}
+
+
+@pytest.mark.parametrize("make", MAKERS.values(), ids=MAKERS)
+@pytest.mark.parametrize(("second", "outcomes"), [("cash", ({1: 1}, 1)), ("card", ({1: 1, 2: 1}, 0))])
+def test_members_of_a_union_are_told_apart(make, second, outcomes):
+    def paying_release(tipped, *, step):
+        system, _ = shop()
+        bill_class = payments(tipped, make)
+
+        @system.actor("cashier", concurrent=True)
+        class Cashier:
+            @action
+            async def charge(self, ctx: Context, bill: bill_class):
+                await ctx.actor("shop", "account").book(step)
+                assert step == 2
+
+        return system
+
+    async def scenario(cluster):
+        for step, tipped in enumerate(["card", second], 1):
+            cluster.restart("n1", paying_release(tipped, step=step))
+            await cluster.recover()
+            await ignore(cluster)
+            if step == 1:
+                bill = {"payments": [{"card": 100, "tip": 10}, {"cash": 0, "tip": 1}]}
+                await cluster.client().submit("shop", "cashier", "charge", bill)
+                await cluster.advance(10)
+        assert outcomes == await outcome(cluster)
+
+    simulate(paying_release("card cash", step=0), scenario)
