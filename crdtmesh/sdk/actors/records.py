@@ -54,6 +54,7 @@ class Record:
         fields: its JSON object, as this release writes it.
         path: the way to it from its parent, the nearest record that contains it.
         full_path: the way to it from the top of the value.
+        source: the stored JSON object from which it was read.
         unknown: the stored fields that its class does not declare.
         children: the records whose parent it is.
         embedded: the strings in `fields` that contain JSON, outermost first.
@@ -64,6 +65,7 @@ class Record:
     fields: dict[str, Any]
     path: Path = ()
     full_path: Path = ()
+    source: Any = None
     unknown: dict[str, Any] = field(default_factory=dict)
     children: list[Record] = field(default_factory=list)
     embedded: list[_Embedded] = field(default_factory=list)
@@ -154,7 +156,7 @@ def _visit(parent: Record, path: Path, types: Sequence[Any], value: Any, written
     if getattr(kind, "__pydantic_root_model__", False):
         _visit(parent, path, _types_of(kind, "root"), value.root, written, stored=stored)
     elif isinstance(written, dict) and (record_class := _record_class(types, value)) is not None:
-        record = Record(record_class, value, written, path, (*parent.full_path, *path))
+        record = Record(record_class, value, written, path, (*parent.full_path, *path), stored)
         parent.children.append(record)
         _visit_record(record, next((each for each in types if class_of(each) is record_class), record_class), stored)
     elif isinstance(value, dict | list | tuple | set | frozenset | deque) and len(value) == len(written):

@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 from crdtmesh.sdk.actors.advice import warn_once
 from crdtmesh.sdk.actors.conversions import TEXT_FORMATS
 from crdtmesh.sdk.actors.mismatch import Check, Invalid, Mismatch, mismatch
+from crdtmesh.sdk.actors.other_fields import try_check
 from crdtmesh.sdk.actors.type_hints import field_types, is_typed_dict, known_keys
 from crdtmesh.wire.model_notes import sent_fields
 
@@ -48,7 +49,7 @@ def union_check(members: Sequence[Member], annotation: Any, *, warns_of_twins: b
                 candidates = _closest_first(members, value)
             for member in candidates:
                 try:
-                    result = member.exact(value)
+                    result = try_check(member.exact, value)
                 except Mismatch:
                     continue
                 if warns_of_twins:
@@ -57,7 +58,7 @@ def union_check(members: Sequence[Member], annotation: Any, *, warns_of_twins: b
         broken_rule = ""
         for member in candidates:
             try:
-                return member.check(value)
+                return try_check(member.check, value)
             except Invalid as error:
                 broken_rule = broken_rule or str(error)
             except Mismatch:
