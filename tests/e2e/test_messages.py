@@ -59,8 +59,13 @@ async def test_messages_and_calls_wait_for_a_starting_node(nodes: Nodes) -> None
         everywhere = asyncio.ensure_future(client.everywhere("test", "echo", "echo", "early"))
         await client.publish("test", "orders", 1, keep=True)
         assert "early" == await client.invoke("test", "echo", "echo", "early")
-        await client.publish("test", "orders", 2, keep=True)
-        await (await first).accept()
+
+        async def has_begun() -> bool:  # the reader's request, which creates the subscription, may arrive last
+            await client.publish("test", "orders", 2, keep=True)
+            return first.done()
+
+        assert await eventually(has_begun)
+        await first.result().accept()
         assert {"a": "early"} == await everywhere
     await starting
 

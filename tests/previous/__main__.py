@@ -34,8 +34,8 @@ PARTS = {
 }
 # These compare generated code with the release's own protocol files.
 NOT_OF_BEHAVIOUR = tuple(f"tests/sdks/test_{each}.py::test_the_generated_code_is_fresh" for each in LANGUAGES)
-# The release's copy has a race that fails on a busy machine, also with its own code. Today's only adds a wait.
-REPAIRED_FILE = "tests/unit/crdtmesh/testing/test_instance_restarts.py"
+# The release's copies have races that they can lose with its own code too. Today's copies only add a wait.
+REPAIRED_FILES = ("tests/unit/crdtmesh/testing/test_instance_restarts.py", "tests/e2e/test_messages.py")
 ORDINARY_PROGRAMS = "tests/previous"
 HARNESS = "tests/applications/machines.py"
 TEMPORARY = "t"
@@ -69,7 +69,8 @@ def unpack(folder: Path) -> None:
     for package in PACKAGES:
         (folder / package).symlink_to(ROOT / package)
     _replace_sdks(folder)
-    shutil.copy(ROOT / REPAIRED_FILE, folder / REPAIRED_FILE)
+    for name in REPAIRED_FILES:
+        shutil.copy(ROOT / name, folder / name)
     (folder / ".venv").symlink_to(sys.prefix)  # a test starts the checkout's own Python
     with (folder / ".gitignore").open("a") as ignored:
         ignored.write(f"/{TEMPORARY}/\n")  # otherwise a source archive would include the other tests' files
