@@ -3,10 +3,24 @@
 import asyncio
 import itertools
 
-from crdtmesh.sdk import CallError, Client
+from crdtmesh.sdk import CallError, Client, PeerLost
 from examples.shop.actors import Ledger, Sale, Stock
 
 ACTORS = ("--actors", "examples.shop.actors:system")
+
+
+async def booked_orders(client):
+    """Returns how many orders the ledger has booked, or None if the caller has to ask again.
+
+    The ledger may move to a node that has just started, which fails a call in flight. The manual's remedy is a retry.
+    """
+    try:
+        books = await client.actor(Ledger, "ledger").books()
+    except PeerLost as error:
+        if error.outcome != "not_applied":
+            raise
+        return None
+    return sum(each.orders for each in (books.today, *books.reports.values()))
 
 
 class Tills:
@@ -33,6 +47,4 @@ class Tills:
     async def are_booked(self, client):
         """Whether the shop has one order and one booking for each sale, and no other."""
         orders = {each.name for each in await client.instances("shop", parent="order")}
-        books = await client.actor(Ledger, "ledger").books()
-        booked = sum(each.orders for each in (books.today, *books.reports.values()))
-        return self.acknowledged <= orders <= self.possible and len(orders) == booked
+        return self.acknowledged <= orders <= self.possible and len(orders) == await booked_orders(client)

@@ -3,11 +3,10 @@
 import asyncio
 
 from crdtmesh.sdk import Client
-from examples.shop.actors import Ledger
 from examples.shop.till import Till
 from tests.e2e.cli import eventually
 from tests.e2e.shop import are_the_voters
-from tests.e2e.shop_tills import ACTORS
+from tests.e2e.shop_tills import ACTORS, booked_orders
 from tests.node_warnings import ABSENT_NODE, assert_no_warnings
 from tests.waits import HANG_S
 
@@ -23,8 +22,7 @@ async def trade(cluster, day):
 
     async def are_booked():
         async with Client(cluster[0].grpc, timeout=HANG_S) as client:
-            books = await client.actor(Ledger, "ledger").books()
-        return day * len(cluster) == sum(each.orders for each in (books.today, *books.reports.values()))
+            return day * len(cluster) == await booked_orders(client)
 
     assert await eventually(are_booked)
     await assert_no_warnings([node.log_path for node in cluster], [node.grpc for node in cluster], [ABSENT_NODE])
