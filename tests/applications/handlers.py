@@ -203,6 +203,7 @@ class _Handler:
         finally:
             run.ended_s = stage.now_s()
         run.end = "returned"
+        run.return_number = sum(each.end == "returned" for each in stage.history.runs)
         stage.wrote(self._actor, self._node)
         return result
 

@@ -23,6 +23,8 @@ class Run:
         cause: the run whose committed write has led to this call; empty if that is not known.
         saw: the writes in the state at its start.
         end: "returned", "error", "refused", "postponed" or "interrupted"; empty while it runs.
+        return_number: its position among the runs that have returned, from 1. Jobs overlap, so it may differ from the
+            order of their starts.
         raised_unknown: it did not catch a nested call's `unknown`.
         surprise: an exception that neither a `Fail` step nor a nested call has raised.
     """
@@ -36,6 +38,7 @@ class Run:
     started_s: float
     ended_s: float = float("inf")
     end: str = ""
+    return_number: int = 0
     raised_unknown: bool = False
     surprise: str = ""
 

@@ -21,7 +21,7 @@ class _Series(NamedTuple):
 
 
 class _Start(NamedTuple):
-    """A call, with the positions of its turn in the history and of its step in the handler, and its first run."""
+    """A call, with the positions of its turn among those that returned and of its step, and its first run."""
 
     turn: int
     step: int
@@ -38,7 +38,7 @@ def overtakings(units: list[Facts]) -> Iterator[tuple[Unit, str]]:
         series = _Series(
             facts.call.by, sender.actor.name, turn.node, "" if spans_turns else turn.name, facts.actor.name
         )
-        all_series[series].append(_Start(runs.index(turn), sender.call.steps.index(facts.call), facts.runs[0]))
+        all_series[series].append(_Start(turn.return_number, sender.call.steps.index(facts.call), facts.runs[0]))
     for starts in all_series.values():
         for earlier, later in itertools.pairwise(start.run for start in sorted(starts)):
             if runs.index(later) < runs.index(earlier):

@@ -69,7 +69,19 @@ def test_durable_calls_keep_their_order_across_turns_and_plain_effects_within_a_
     call = Call("client", "a", "a1", (Call(by, "z", "z1"), Call(by, "z", "z2")))
     application = Application((Actor("a"), Actor("z")), (Work(call, copies=2),))
     names = [name.split(".") for name in f"a1.0 a1.1 {order}".split()]
-    history = History([run_of(1, unit=Unit(action, int(copy))) for action, copy in names])
+    runs = [run_of(1, unit=Unit(action, int(copy))) for action, copy in names]
+    history = History([replace(run, return_number=number) for number, run in enumerate(runs, 1)])
+
+    assert is_violated == ("calls_start_in_order" in {each.rule for each in violations(application, history)})
+
+
+@pytest.mark.parametrize(("copies", "is_violated"), [((1, 0), False), ((0, 1), True)])
+def test_durable_calls_of_overlapping_jobs_follow_the_order_of_their_ends(copies, is_violated):
+    call = Call("job", "a", "a1", (Call("durable", "z", "z1"),))
+    application = Application((Actor("a", "stateless"), Actor("z")), (Work(call, copies=2),))
+    slow = replace(run_of(1, unit=Unit("a1", 0)), return_number=2)
+    quick = replace(run_of(1, unit=Unit("a1", 1)), return_number=1)
+    history = History([slow, quick, *(run_of(1, unit=Unit("z1", copy)) for copy in copies)])
 
     assert is_violated == ("calls_start_in_order" in {each.rule for each in violations(application, history)})
 
