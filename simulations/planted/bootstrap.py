@@ -103,6 +103,6 @@ PLANTED: Sequence[Planted] = (
     Planted(found_a_mesh_though_invited, scenario="invited_by_one_that_is_off"),
     Planted(vote_before_the_data_has_arrived, history=stories.single_node_grows),
     Planted(never_vote_after_a_transfer, history=stories.two_nodes_join_at_once),
-    Planted(take_actors_before_the_data_has_arrived, history=stories.two_nodes_join_at_once),
+    Planted(take_actors_before_the_data_has_arrived, history=stories.single_node_grows),
 )
 """The bugs of this module."""
