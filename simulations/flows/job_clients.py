@@ -12,6 +12,7 @@ from crdtmesh.edge.grpc_api.jobs import job_state
 from crdtmesh.edge.unary_calls import PendingCalls
 from crdtmesh.engine.ports import CommitLost
 from crdtmesh.runtime.messages import CallExtra, CallFailure
+from crdtmesh.runtime.workflow import NO_DELAY
 from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS, Scheduler
 from crdtmesh.wire import payloads
 from crdtmesh.wire.gen.crdtmesh.v1.actors_pb2 import JobRequest
@@ -52,7 +53,7 @@ class JobEndpoint:
 
     async def submit(self, node: SimulatedNode, order: Order) -> None:
         """Submits a job. Only the very first submission of a generated id says that it is new."""
-        start_ms = await node.engine.await_delay_start_ms() if order.delay_ms else node.engine.agreed_ms()
+        at_ms = await node.engine.await_delay_start_ms() + order.delay_ms if order.delay_ms else NO_DELAY
         metadata = {JOB_METADATA: order.id, JOB_PRIORITY_METADATA: str(order.priority)}
         if not order.is_named and not order.submitted_at:
             metadata[JOB_NEW_METADATA] = order.id
@@ -62,7 +63,7 @@ class JobEndpoint:
             order.created_at.add(node.name)
         order.submitted_at.setdefault(node.name, self._scheduler.now_ns)
         type_url, payload = payloads.encode(order.number)
-        extra = CallExtra(metadata, None, scheduled_ms=start_ms + order.delay_ms)
+        extra = CallExtra(metadata, None, scheduled_ms=at_ms)
         reply = await self._calls_of(node).invoke(
             OVEN, BAKE, type_url=type_url, payload=payload, timeout_ms=TIMEOUT_MS, extra=extra
         )

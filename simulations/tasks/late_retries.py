@@ -18,6 +18,7 @@ from crdtmesh.runtime.durable.dead_letters import DeadLetter
 from crdtmesh.runtime.errors import Outcome
 from crdtmesh.runtime.messages import CallExtra, CallFailure
 from crdtmesh.runtime.state import state_lineage
+from crdtmesh.runtime.workflow import NO_DELAY
 from crdtmesh.sdk import Context, action
 from crdtmesh.sdk.actors.system import System
 from crdtmesh.testing.cluster.world.clocks import MachineClock
@@ -78,7 +79,7 @@ class _Shop(Workload):
             metadata = {JOB_METADATA: str(argument)} if kind == "job" else {}
             if ids:
                 metadata[OPERATION_METADATA] = f"{ids}-{number}"
-            extra = CallExtra(metadata, None, scheduled_ms=node.engine.agreed_ms() if kind else 0)
+            extra = CallExtra(metadata, None, scheduled_ms=NO_DELAY if kind else 0)
             type_url, payload = payloads.encode(argument)
             replies.append(
                 await calls.invoke(address, action, type_url=type_url, payload=payload, timeout_ms=60_000, extra=extra)

@@ -22,7 +22,7 @@ from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.durable.queue_control import Phase
 from crdtmesh.runtime.messages import CallExtra, CallFailure
 from crdtmesh.runtime.registry.pauses import Selector
-from crdtmesh.runtime.workflow import Broadcast
+from crdtmesh.runtime.workflow import NO_DELAY, Broadcast
 from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.decorators import action, listens
 from crdtmesh.sdk.actors.retry import RetryAfter
@@ -233,7 +233,7 @@ class QueueWork(Workload):
             reply = await endpoint.calls.request(engine.runtime.publishing.send, SYSTEM, message, "", "")
         else:
             metadata = dict.fromkeys((JOB_METADATA, JOB_NEW_METADATA), f"mail-{number}") if name == JOB else {}
-            extra = CallExtra(metadata, None, scheduled_ms=engine.agreed_ms())
+            extra = CallExtra(metadata, None, scheduled_ms=NO_DELAY)
             reply = await endpoint.calls.invoke(
                 MAILER, name, type_url=type_url, payload=payload, timeout_ms=TIMEOUT_MS, extra=extra
             )

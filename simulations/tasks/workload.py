@@ -12,6 +12,7 @@ from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import OPAQUE_TYPE
 from crdtmesh.runtime.messages import STATE_CHANGED, CallExtra, ReplyColumns
 from crdtmesh.runtime.state import opaque_state as opaque
+from crdtmesh.runtime.workflow import NO_DELAY
 from crdtmesh.sdk.actors.system import System
 from crdtmesh.testing.cluster.world.clocks import MachineClock
 from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, Scheduler, SeedStreams
@@ -171,7 +172,7 @@ class TaskWork(Workload):
         def send(caller: _Caller, number: int) -> None:
             actor, extra = ActorAddress(SYSTEM, actors.RELAY), None
             if not task.is_relayed:
-                start_ms = caller.node.engine.delay_start_ms() if task.delay_ms else caller.node.engine.agreed_ms()
+                start_ms = caller.node.engine.delay_start_ms() if task.delay_ms else NO_DELAY
                 if start_ms is None:
                     caller.node.loop.create_task(send_after_waking(caller, number))
                     return

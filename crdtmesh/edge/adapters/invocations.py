@@ -12,14 +12,11 @@ from typing import Final, TypeAlias
 
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.messages import NOOP_URL
-from crdtmesh.runtime.workflow import Invocation
+from crdtmesh.runtime.workflow import NO_DELAY, Invocation
 from crdtmesh.wire.gen.spawn.actors import actor_pb2, protocol_pb2
 
 RELATIVE_MS_MAX: Final = 10**11
 """A `scheduled_to` below this is a delay, not a timestamp. The value is March 1973, or a delay of three years."""
-
-_NO_DELAY: Final = 1
-"""The `scheduled_to` of a durable call without a delay. The SDKs cannot send 0, which means "not durable"."""
 
 _NO_METADATA: Final[Mapping[str, str]] = MappingProxyType({})
 
@@ -57,7 +54,7 @@ def address_from(actor: actor_pb2.ActorId, system: str) -> ActorAddress:
 
 def has_delay(request: protocol_pb2.InvocationRequest) -> bool:
     """Returns whether a request gives its due time as a delay."""
-    return _NO_DELAY < request.scheduled_to < RELATIVE_MS_MAX
+    return NO_DELAY < request.scheduled_to < RELATIVE_MS_MAX
 
 
 def invocation_from(
@@ -76,9 +73,7 @@ def invocation_from(
     system = name.system or request.system.name or system
     parent, register_ref = name.parent, request.register_ref
     scheduled_ms = request.scheduled_to
-    if scheduled_ms == _NO_DELAY:
-        scheduled_ms = wall_ms
-    elif 0 < scheduled_ms < RELATIVE_MS_MAX:
+    if NO_DELAY < scheduled_ms < RELATIVE_MS_MAX:
         scheduled_ms += wall_ms
     caller = request.caller if request.HasField("caller") else None
     metadata = request.metadata

@@ -208,7 +208,7 @@ def workflow_from(
 
     Args:
         system: the actor system of actors that name none.
-        wall_ms: the current time, for durable effects without a delay.
+        wall_ms: the current time.
         delay_start_ms: the time from which a delay counts, if it is later than `wall_ms`.
         is_exact: see `invocation_from`.
 

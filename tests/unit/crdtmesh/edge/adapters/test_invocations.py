@@ -3,6 +3,7 @@ import pytest
 from crdtmesh.edge.adapters.invocations import Payload, invocation_from, payload_from, set_payload
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.messages import NOOP_URL
+from crdtmesh.runtime.workflow import NO_DELAY
 from crdtmesh.wire.gen.spawn.actors.protocol_pb2 import (
     ActorInvocation,
     ActorInvocationResponse,
@@ -53,7 +54,7 @@ def test_omitted_system_is_taken_from_another_field(in_id: str, in_system: str, 
     ("sent", "scheduled_ms"),
     [
         (0, 0),
-        (1, NOW_MS),
+        (1, NO_DELAY),
         (2, NOW_MS + 2),
         (60_000, NOW_MS + 60_000),
         (10**11 - 1, NOW_MS + 10**11 - 1),

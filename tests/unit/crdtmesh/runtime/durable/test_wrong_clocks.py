@@ -2,11 +2,16 @@
 
 import pytest
 
+from crdtmesh.common.call_metadata import JOB_METADATA
 from crdtmesh.common.cron_times import parse_cron
+from crdtmesh.edge.adapters.invocations import invocation_from
 from crdtmesh.runtime.durable.cron_schedule import CronSchedule
 from crdtmesh.runtime.durable.retry import TRANSIENT_DELAY_MS
 from crdtmesh.runtime.messages import CallExtra
+from crdtmesh.sdk.transport.times import scheduled_ms
+from crdtmesh.wire.gen.spawn.actors.protocol_pb2 import InvocationRequest
 from tests.unit.crdtmesh.runtime.durable.helpers import answer_all, later, restart
+from tests.unit.crdtmesh.runtime.durable.jobs.cluster import Cluster
 from tests.unit.crdtmesh.runtime.durable.test_call_commands import asked
 from tests.unit.crdtmesh.runtime.durable.test_kept_calls import asks, keeping
 from tests.unit.crdtmesh.runtime.mesh import ECHO, STOCK, Node, definition, link, link_voters, run
@@ -34,6 +39,33 @@ def test_call_without_a_delay_runs_after_its_clock_was_set_back(sender, restarts
     host = node.connect(definition(ECHO))
     node.advance(TRANSIENT_DELAY_MS)
     assert 1 == len(answer_all(host))
+
+
+@pytest.mark.parametrize("is_corrected_first", [True, False])
+@pytest.mark.parametrize("metadata", [{}, {JOB_METADATA: "job-1"}], ids=["call", "job"])
+@pytest.mark.parametrize("sender", ["client", "turn"])
+def test_work_without_a_delay_runs_although_it_has_waited_under_a_fast_clock(sender, metadata, is_corrected_first):
+    """A request may wait between the endpoint and the store: for the directory, a majority or the subscriptions."""
+    cluster = Cluster("a")
+    node, host = cluster["a"], cluster["a"].connect(definition(STOCK, "PNCounter"))
+    node.wall_ms += HOUR_MS
+    request = InvocationRequest(action_name="echo", scheduled_to=scheduled_ms(None, delay=0), metadata=metadata)
+    request.actor.id.name = ECHO.name
+    invocation = invocation_from(request, system=ECHO.system, wall_ms=node.wall_ms)
+    cluster.run(2_000)
+    if is_corrected_first:
+        node.wall_ms -= HOUR_MS
+    if sender == "client":
+        node.call(ECHO, "echo", extra=CallExtra(metadata, None, scheduled_ms=invocation.scheduled_ms))
+    else:
+        node.call(STOCK, "increment")
+        answer(host, one(host), after=workflow(effects=(invocation,), route=None))
+    cluster.lose_hosts("a")
+    if not is_corrected_first:
+        node.wall_ms -= HOUR_MS
+    cluster.add_host("a")
+    cluster.run(10_000)
+    assert 1 == len(cluster.turns["a"])
 
 
 @pytest.mark.parametrize("sender", ["client", "turn"])
