@@ -9,6 +9,7 @@ from crdtmesh.runtime.durable.jobs.records import call_key_of, key_of
 from crdtmesh.runtime.events import OffersChanged
 from crdtmesh.runtime.messages import CallExtra
 from crdtmesh.runtime.state.durable_calls import CallDetails, CallKind, stored_call
+from crdtmesh.runtime.workflow import NO_DELAY
 from tests.unit.crdtmesh.runtime.mesh import ECHO, TYPE_URL, Node, definition
 
 STEP_MS = 250
@@ -116,7 +117,7 @@ class Cluster:
         if is_new:
             metadata[JOB_NEW_METADATA] = job
         now_ms = node.replica.lease.clock.median_ms(node.now_ns, node.wall_ms)  # as the edge reads it
-        extra = CallExtra(metadata, None, scheduled_ms=now_ms + delay_ms)
+        extra = CallExtra(metadata, None, scheduled_ms=now_ms + delay_ms if delay_ms else NO_DELAY)
         node.reply(node.call(ECHO, "echo", job.encode(), extra=extra))
 
     def finish(self, name, result=b"done", index=-1):
