@@ -19,6 +19,7 @@ from crdtmesh.sdk import Client, System, action
 from crdtmesh.sdk.host.host import Host
 from crdtmesh.testing.cluster import simulation
 from crdtmesh.testing.cluster.runs import play, simulating
+from crdtmesh.testing.system.kit import NotSettled
 from tests.applications.checker import Violation, success_is_kept, violations
 from tests.applications.driver import Driver
 from tests.applications.facts import SMALL_LIMIT
@@ -352,5 +353,15 @@ class _ClusterDriver(Driver):
             await self._disrupt(Fault("crash node", fault.duration_s - _FAULT_S_MAX), node, host)
         elif fault.duration_s > _FAULT_S_MAX:
             await cluster.advance(fault.duration_s - _FAULT_S_MAX)
-        await cluster.recover()
+        await self._recover()
         await asyncio.gather(*[self._start_host(name) for name in crashed])
+
+    async def _recover(self) -> None:
+        """Ends all faults. A partition that begins during the wait can keep a node from joining, so it is ended too."""
+        known = len(self.history.disruptions)
+        try:
+            await self.world.recover()
+        except NotSettled:
+            if not any(period.kind == "partition" for period in self.history.disruptions[known:]):
+                raise
+            await self.world.recover()
