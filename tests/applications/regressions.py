@@ -296,4 +296,21 @@ REGRESSIONS = (
             Actor("z"),
         ),
     ),
+    Regression(
+        "message_that_two_nodes_relay_is_applied_once",
+        "applied_once",
+        Application(
+            (Actor("c", is_remote=True), Actor("z")),
+            (
+                Work(
+                    Call(
+                        "durable", "z", "z1", (Call("ordered message", "z", "z2", (Fault("crash node", 4), Write())),)
+                    ),
+                    copies=4,
+                ),
+            ),
+            nodes=3,
+            has_small_limits=True,
+        ),
+    ),
 )

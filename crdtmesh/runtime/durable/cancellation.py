@@ -22,6 +22,7 @@ from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.durable.call_index import CallIndex
 from crdtmesh.runtime.durable.dispatcher import Dispatcher
+from crdtmesh.runtime.durable.finished_tasks import FinishedTasks
 from crdtmesh.runtime.durable.jobs.records import DROPPED
 from crdtmesh.runtime.durable.jobs.reply_actions import answer_submission
 from crdtmesh.runtime.durable.own_work import is_own
@@ -43,13 +44,20 @@ class Cancellation:
     """The local steps of cancelling durable calls: finding them, keeping them from starting, and removing them."""
 
     def __init__(
-        self, kernel: Kernel, calls: ScheduledCalls, index: CallIndex, dispatcher: Dispatcher, shared: SharedCalls
+        self,
+        kernel: Kernel,
+        calls: ScheduledCalls,
+        index: CallIndex,
+        dispatcher: Dispatcher,
+        shared: SharedCalls,
+        finished: FinishedTasks,
     ) -> None:
         self._kernel = kernel
         self._calls = calls
         self._index = index
         self._dispatcher = dispatcher
         self._shared = shared
+        self._finished = finished
 
     def is_unshared(self, name: str) -> bool:
         """Whether this node wrote the call with this id (`id_of`), and no majority is known to have it."""
@@ -92,7 +100,8 @@ class Cancellation:
         for key in keys:
             if (task := self._calls.find(key)) is not None:
                 answer_submission(self._kernel, self._calls, task, DROPPED)
-                self._calls.end([task], wall_ms=self._kernel.wall_ms)
+                self._finished.record_cancelled([task])
+                self._calls.clear(key, wall_ms=self._kernel.wall_ms)
 
     def carry_out(self, request: ScheduledCall) -> None:
         """Executes a cancellation that an actor's turn has requested: removes the named calls, then the request."""

@@ -16,7 +16,7 @@ from crdtmesh.runtime.durable.cron_progress import (
     tick_name,
 )
 from crdtmesh.runtime.messages import NOOP_URL
-from crdtmesh.runtime.state.durable_calls import CallDetails, CallKind, DurableCall, stored_call
+from crdtmesh.runtime.state.durable_calls import NOTHING, CallDetails, CallKind, DurableCall, stored_call
 
 _NAME_BYTES: Final = 12
 
@@ -69,11 +69,11 @@ class CronSchedule(NamedTuple):
         """Returns the next occurrence, in Unix milliseconds; None if there is none."""
         return self.times.after(self.last_ms)
 
-    def call(self, tick_ms: int) -> DurableCall:
+    def call(self, tick_ms: int, notes: Mapping[str, values.PlainValue] = NOTHING.notes) -> DurableCall:
         """Returns the durable call that the schedule makes for its occurrence at `tick_ms`."""
         name = tick_name(self.key, tick_ms)
         metadata = {**self.metadata, OPERATION_METADATA: name, TICK_METADATA: self.times.text(tick_ms)}
-        about = CallDetails(CallKind.SCHEDULE, self.by)
+        about = CallDetails(CallKind.SCHEDULE, self.by, notes)
         call = stored_call(self.actor, self.action, self.type_url, self.payload, metadata, self.actor, about)
         return DurableCall(tick_ms, name, values.encode(call))
 

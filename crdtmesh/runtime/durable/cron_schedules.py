@@ -54,8 +54,9 @@ from crdtmesh.runtime.messages import STATE_UNCHANGED, CallFailure
 from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.state import opaque_state as opaque
-from crdtmesh.runtime.state.durable_calls import DurableCall, place_of
+from crdtmesh.runtime.state.durable_calls import EMBEDDED_NOTE, DurableCall, place_of
 from crdtmesh.runtime.state.linearizable_registers import found_in
+from crdtmesh.runtime.turns.outbox_calls import records_relays
 
 # A *claim* is one compare-and-set that advances a group of cron schedules and stores their due calls. It takes two
 # round trips to the voters. These constants limit the number of claims in flight, the calls in one claim, and the
@@ -477,7 +478,8 @@ class CronSchedules:
                 continue
             call_ms = 0 if is_ahead(progress.call_ms, self._kernel.agreed_ms) else progress.call_ms
             if not self._is_in_flight(key, schedule_key, call_ms):
-                outbox_calls.append(schedule.call(tick_ms))
+                notes = {EMBEDDED_NOTE: self._kernel.agreed_ms} if records_relays(self._kernel) else {}
+                outbox_calls.append(schedule.call(tick_ms, notes))
                 size_bytes += len(schedule.payload)
                 call_ms = tick_ms
             taken[name] = CronProgress(tick_ms, call_ms)

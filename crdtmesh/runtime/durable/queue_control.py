@@ -246,6 +246,9 @@ class QueueControl:
         try:
             for call in calls:
                 answer_submission(self._kernel, self._scheduler.schedules, call, CANCELLED)
+            # A purge can exceed the limit of records, so it writes them only if an absent member may have copies.
+            if self._scheduler.work.finished.absences.left_ms():
+                self._scheduler.work.finished.record_cancelled(calls)
             self._scheduler.schedules.end(calls, wall_ms=self._kernel.wall_ms)
         except ReplicationError as error:
             self._replies.fail_with(turn, refusal(error)._replace(outcome=Outcome.UNKNOWN))

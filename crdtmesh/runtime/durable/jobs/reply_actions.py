@@ -114,7 +114,9 @@ def answer_submission(kernel: Kernel, calls: ScheduledCalls, task: ScheduledCall
     reply = requested_reply(task.metadata, task.caller)
     if reply is not None:
         call = _call(reply, reply.key, task.metadata[JOB_METADATA], task.actor, failure, task)
-        calls.add(kernel.agreed_ms, call, wall_ms=kernel.wall_ms, now_ms=kernel.agreed_ms)
+        own = task.ancestry  # each copy of the submission may fail
+        suffix = "" if own is None else Parent(own.pin, own.born_ms).suffix(reply.key)
+        calls.add(kernel.agreed_ms, call, wall_ms=kernel.wall_ms, now_ms=kernel.agreed_ms, suffix=suffix)
 
 
 def _call(
