@@ -6,7 +6,7 @@ import pytest
 
 from crdtmesh.runtime.durable.outbox_relay import OutboxRelay
 from crdtmesh.sdk import Context, Retry, action, follows, listens
-from tests.kinds.shop import Account, shop, simulate, wait
+from tests.kinds.shop import Account, retry_dead_letters, shop, simulate, wait
 
 pytestmark = pytest.mark.slow
 
@@ -147,6 +147,16 @@ def test_retry_of_a_dead_letter_runs_although_its_other_copy_was_dropped(monkeyp
         await client.retry_calls(*phases.values())
 
     assert ["failing", "later"] == booked_after_two_relays("failing", monkeypatch, pause, drop_copy_and_retry)
+
+
+def test_retried_submission_reports_its_second_failure():
+    async def scenario(cluster):
+        await cluster.client().invoke("shop", "order", "pay", "refused job")
+        await cluster.advance("12m")
+        await retry_dead_letters(cluster)
+        return await cluster.client().invoke("shop", "ledger", "items")
+
+    assert 2 * ["refused job"] == simulate(ordering(), scenario, count=3)
 
 
 def test_operation_id_is_used_again_for_a_call_whose_fixed_time_has_just_passed():

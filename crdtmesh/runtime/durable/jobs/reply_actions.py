@@ -32,7 +32,7 @@ from crdtmesh.runtime.definition import MESH_SYSTEM
 from crdtmesh.runtime.durable.jobs.records import Ending, Job
 from crdtmesh.runtime.durable.retry import reason_of
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
-from crdtmesh.runtime.durable.task import ScheduledCall
+from crdtmesh.runtime.durable.task import FORCED_NOTE, ScheduledCall
 from crdtmesh.runtime.messages import NO_PAYLOAD, CallFailure
 from crdtmesh.runtime.refusals import for_caller
 from crdtmesh.runtime.registry.kernel import Kernel
@@ -114,7 +114,8 @@ def answer_submission(kernel: Kernel, calls: ScheduledCalls, task: ScheduledCall
     reply = requested_reply(task.metadata, task.caller)
     if reply is not None:
         call = _call(reply, reply.key, task.metadata[JOB_METADATA], task.actor, failure, task)
-        own = task.ancestry  # each copy of the submission may fail
+        # The failures of all copies are one, but that of a retried dead letter is another.
+        own = None if FORCED_NOTE in task.about.notes else task.ancestry
         suffix = "" if own is None else Parent(own.pin, own.born_ms).suffix(reply.key)
         calls.add(kernel.agreed_ms, call, wall_ms=kernel.wall_ms, now_ms=kernel.agreed_ms, suffix=suffix)
 
