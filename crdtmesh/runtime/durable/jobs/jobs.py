@@ -276,6 +276,10 @@ class Jobs:
                 self._store.tidy(record)
             return
         job = record.job
+        if self._store.may_be_forgotten(job):
+            self._ready.remove(name)
+            self._on_lease[name] = None
+            return
         if name in self._store.marked_running and name not in self._attempts:
             self._on_lease[name] = None
             if self._lease.may_run_own_work:

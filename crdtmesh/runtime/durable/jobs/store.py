@@ -4,7 +4,7 @@ from collections.abc import Callable, Sequence
 from typing import Any, Final, TypeAlias
 
 from crdtmesh.crdts.core.operations import Operation
-from crdtmesh.crdts.core.values import decode
+from crdtmesh.crdts.core.values import decode, encode
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.outputs import EntryKey, EventRun
 from crdtmesh.replication.state.durable_calls import is_dead_letter, is_outbox_call
@@ -17,6 +17,7 @@ from crdtmesh.runtime.durable.jobs.finished_rows import result_size_in
 from crdtmesh.runtime.durable.jobs.index import JobIndex
 from crdtmesh.runtime.durable.jobs.records import BALLOT, FAILOVER, FINAL, GENERATION_NOTE, LEGACY, SUBMITTED, Job, Run
 from crdtmesh.runtime.durable.jobs.reply_actions import REPLY_TO, ReplyTo, unanswered
+from crdtmesh.runtime.durable.own_work import is_own
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCall, schedule_in
 from crdtmesh.runtime.durable.task import RAISED_NOTE
 from crdtmesh.runtime.errors import ErrorCode
@@ -92,6 +93,18 @@ class JobStore:
         """Returns the record of a job; None if the id is unknown or its result has expired."""
         cached = self._read(job)
         return None if cached is None else cached.record
+
+    def may_be_forgotten(self, job: Job) -> bool:
+        """Whether this node may have ended its job on a disk that is now lost, so that it must not change the job.
+
+        It would write under the same ballot, and so could replace an outcome that a majority has confirmed.
+        """
+        kernel, key = self._kernel, records.key_of(job.id)
+        if job.node != self._here or kernel.lease.has_had_majority or kernel.lease.is_survivor:
+            return False
+        view = self._replica.read(key) if job.label.startswith(BALLOT) else None
+        dots = () if view is None else view.store.keys.get(encode(job.label), ())
+        return bool(dots) and not any(is_own(kernel, key, dot, "") for dot in dots)
 
     def call_of(self, job: Job) -> ScheduledCall | None:
         """Returns the stored call with a job's argument; None if it was removed or has not arrived.

@@ -103,7 +103,7 @@ class Node:
     Like a production node that finds no peers, it starts as the only voter. With `is_new`, it has no voter list yet.
     """
 
-    def __init__(self, name: str = "a", *, is_new: bool = False, **options: Any) -> None:
+    def __init__(self, name: str = "a", *, is_new: bool = False, run: int = 1, **options: Any) -> None:
         self.name = name
         self.now_ns = 1_000 * MS_NS
         self.wall_ms = 1_700_000_000_000
@@ -111,7 +111,7 @@ class Node:
             Replica(
                 ReplicationOptions(),
                 node=name,
-                replica_id=name.encode().ljust(16, b"-"),
+                replica_id=name.encode().ljust(16, b"-" if run == 1 else b"%d" % run),
                 rng=random.Random(name),
                 now_ns=self.now_ns,
                 wall_ms=self.wall_ms,

@@ -10,6 +10,7 @@ from crdtmesh.runtime.durable.jobs.failover import Failover
 from crdtmesh.runtime.durable.jobs.records import JobPhase
 from crdtmesh.runtime.errors import ErrorCode
 from tests.unit.crdtmesh.runtime.durable.jobs.cluster import Cluster, store_legacy_job
+from tests.unit.crdtmesh.runtime.mesh import Node
 
 GRACE_MS = 13_000
 """Until a lease has expired and the grace period is over."""
@@ -399,4 +400,44 @@ def test_job_restarts_if_its_owner_learns_late_that_it_was_running_before_its_di
     running = cluster.job("b")._replace(run=records.Run(is_running=True), due_ms=0, attempt=1)
     cluster["b"].replica.apply(Update(records.key_of("j1"), records.operations(running)), wall_ms=cluster["b"].wall_ms)
     cluster.run(10_000)
+    assert [1, 0, 0] == cluster.started()
+
+
+def replace_disk_of_a(cluster):
+    cluster.isolate("a")
+    cluster.nodes["a"], cluster.hosts["a"], cluster.turns["a"] = Node("a", is_new=True, run=2), [], []
+    cluster["a"].replica.lease.expect_voters()
+    cluster.add_host("a")
+
+
+@pytest.mark.parametrize("is_known_as_running", [False, True])
+@pytest.mark.parametrize("is_cancelled", [False, True])
+def test_owner_with_an_empty_disk_keeps_the_outcome_that_a_majority_has(is_known_as_running, is_cancelled):
+    cluster = Cluster()
+    cluster.submit("a", delay_ms=0 if is_known_as_running else 1_000)
+    cluster.deliver()
+    cluster.isolate("b")
+    cluster.run(1_500)
+    cluster.finish("a", b"first")
+    cluster.run(0)
+    assert b"first" == cluster.outcome("c")
+
+    replace_disk_of_a(cluster)
+    cluster.link("a", "b")
+    cluster.run(GRACE_MS)
+    assert cluster.job("a").ending is None
+    if is_cancelled:
+        cluster.cancel("a")
+    cluster.run(GRACE_MS)
+    assert [] == cluster.turns["a"]
+    cluster.heal()
+    cluster.run(GRACE_MS)
+    assert {b"first"} == cluster.outcomes()
+
+
+def test_owner_with_an_empty_disk_runs_its_open_job_once_it_has_a_majority():
+    cluster = running_at_a()
+    replace_disk_of_a(cluster)
+    cluster.heal()
+    cluster.run(GRACE_MS)
     assert [1, 0, 0] == cluster.started()
