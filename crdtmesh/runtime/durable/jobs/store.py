@@ -102,6 +102,8 @@ class JobStore:
         kernel, key = self._kernel, records.key_of(job.id)
         if job.node != self._here or kernel.lease.has_had_majority or kernel.lease.is_survivor:
             return False
+        if self._here not in kernel.lease.voters and kernel.earlier_runs - {self._replica.replica_id}:
+            return False  # a non-voter stores no history, and its usual start without a majority is a mere restart
         view = self._replica.read(key) if job.label.startswith(BALLOT) else None
         dots = () if view is None else view.store.keys.get(encode(job.label), ())
         return bool(dots) and not any(is_own(kernel, key, dot, "") for dot in dots)

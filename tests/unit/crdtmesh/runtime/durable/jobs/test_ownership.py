@@ -441,3 +441,19 @@ def test_owner_with_an_empty_disk_runs_its_open_job_once_it_has_a_majority():
     cluster.heal()
     cluster.run(GRACE_MS)
     assert [1, 0, 0] == cluster.started()
+
+
+@pytest.mark.parametrize("is_restart", [False, True])
+def test_offline_non_voter_runs_a_transferred_job_only_if_its_disk_is_older_than_its_process(is_restart):
+    cluster = Cluster("abcd", voters="abc")
+    cluster.submit("a", delay_ms=3_600_000)
+    cluster.run(2_000)
+    cluster.isolate("b")
+    cluster.isolate("c")
+    cluster.run(GRACE_MS)
+    cluster["d"].replica.lease._was_current = False  # as after a start
+    cluster["d"].runtime.remember_runs([b"earlier"] if is_restart else [])
+    moved = cluster.job("a")._replace(node="d", due_ms=0, is_placed=True)
+    cluster["a"].replica.apply(Update(records.key_of("j1"), records.operations(moved)), wall_ms=cluster["a"].wall_ms)
+    cluster.run(GRACE_MS)
+    assert is_restart == len(cluster.turns["d"])
