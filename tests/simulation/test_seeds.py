@@ -9,6 +9,7 @@ from dataclasses import replace
 
 import pytest
 
+from crdtmesh.sdk.transport.connection import Backoff
 from simulations.runs.plan import RunPlan
 from simulations.runs.run import RunOptions, execute, plan_of, simulate
 from simulations.world.trace import Note
@@ -70,6 +71,20 @@ def test_same_seeds_are_the_same_runs_under_other_hash_seeds_and_process_counts(
     two = run_command([*arguments, "--jobs", "2"], hash_seed="2")
     assert (0, 0) == (one.returncode, two.returncode), one.stderr + two.stderr
     assert json.loads(one.stdout) == json.loads(two.stdout)
+
+
+@pytest.mark.slow
+def test_backoff_of_the_sdk_is_the_same_in_each_run_of_a_seed() -> None:
+    delays = []
+
+    def observe(note) -> None:
+        if note.kind == "heal":
+            delays.append(Backoff().next_s())
+
+    for _ in range(2):
+        simulate(3, RunOptions(seconds=2), observer=observe)
+    first, second = delays
+    assert first == second
 
 
 @pytest.mark.slow
