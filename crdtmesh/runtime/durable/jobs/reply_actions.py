@@ -114,7 +114,7 @@ def answer_submission(kernel: Kernel, calls: ScheduledCalls, task: ScheduledCall
     reply = requested_reply(task.metadata, task.caller)
     if reply is not None:
         call = _call(reply, reply.key, task.metadata[JOB_METADATA], task.actor, failure, task)
-        # The failures of all copies are one, but that of a retried dead letter is another.
+        # All copies of a submission share one reply. A retried dead letter that fails again gets a new one.
         own = None if FORCED_NOTE in task.about.notes else task.ancestry
         suffix = "" if own is None else Parent(own.pin, own.born_ms).suffix(reply.key)
         calls.add(kernel.agreed_ms, call, wall_ms=kernel.wall_ms, now_ms=kernel.agreed_ms, suffix=suffix)
