@@ -13,6 +13,7 @@ from typing import Any
 
 import pytest
 
+from crdtmesh.sdk.client.client import Client
 from crdtmesh.trial.local_node import LocalNode
 from tests.e2e.cli import eventually
 from tests.e2e.watch import status
@@ -55,7 +56,7 @@ class Nodes:
 
 @dataclass(frozen=True, slots=True)
 class Trio:
-    """Three nodes that are linked to each other. `a` and `c` host the actors, `b` hosts nothing."""
+    """Three voters that are linked to each other. `a` and `c` host the actors, `b` hosts nothing."""
 
     a: LocalNode
     b: LocalNode
@@ -80,11 +81,27 @@ async def hosted(nodes: list[LocalNode]) -> bool:
     return all([(await status(node)).hosts for node in nodes])
 
 
+async def voting(nodes: list[LocalNode]) -> bool:
+    """Returns whether these nodes are the voters, and each of them counts toward quorum, also after a crash.
+
+    Being listed is not enough. A new voter must first catch up with the others, and cannot if a test has killed one.
+    """
+    for node in nodes:
+        if len((await status(node)).majority.voters) != len(nodes):
+            return False
+    for node in nodes:
+        async with Client(node.grpc, timeout=HANG_S) as client:
+            # A voter answers only once it counts, and has stored that.
+            await client.state.get("test", "probe", "PNCounter", read="all")
+    return True
+
+
 async def start_trio(nodes: Nodes) -> Trio:
     a = await nodes.start("a", actors=True)
     b, c = await asyncio.gather(nodes.start("b", join=a), nodes.start("c", join=a, actors=True))
     assert await eventually(lambda: linked([a, b, c]))
     assert await eventually(lambda: hosted([a, c]))
+    assert await eventually(lambda: voting([a, b, c]))
     return Trio(a, b, c)
 
 

@@ -14,7 +14,7 @@ import pytest
 from crdtmesh.sdk import CallError, Client
 from crdtmesh.trial.local_node import LocalNode
 from tests.e2e.cli import eventually
-from tests.e2e.conftest import hosted, linked
+from tests.e2e.conftest import hosted, linked, voting
 from tests.interop.released import PREVIOUS, unpack
 
 MAILERS = [f"mailer-{number}" for number in range(12)]
@@ -90,12 +90,7 @@ async def mesh(request, tmp_path):
             await each.start()
         assert await eventually(lambda: linked(nodes))
         assert await eventually(lambda: hosted(nodes[:2]))
-        async with Client(victim.grpc) as client:
-
-            async def all_vote():
-                return len((await client.status()).majority.voters) == len(nodes)
-
-            assert await eventually(all_vote)
+        assert await eventually(lambda: voting(nodes))
         yield Mesh(*nodes)
     finally:
         await asyncio.gather(*(each.kill() for each in nodes))

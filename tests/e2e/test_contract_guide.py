@@ -24,9 +24,8 @@ from crdtmesh.edge.http_api.contracts import HTTP_STATUS
 from crdtmesh.sdk import Client
 from crdtmesh.trial.local_node import LocalNode
 from tests.e2e.cli import eventually
-from tests.e2e.conftest import Nodes, hosted, linked
+from tests.e2e.conftest import Nodes, hosted, linked, voting
 from tests.e2e.machine import Machine
-from tests.e2e.watch import status
 
 GUIDE = Path(__file__).parents[2] / "docs/guides/contracts.md"
 SECTION = GUIDE.read_text().partition("## A service with instances")[2].partition("\n## ")[0]
@@ -99,10 +98,7 @@ async def start_cluster(nodes: Nodes) -> list[LocalNode]:
     first = await nodes.start("a", *flags)
     cluster = [first, *await asyncio.gather(*(nodes.start(name, *flags, join=first) for name in "bc"))]
 
-    async def have_voters() -> bool:
-        return all([len((await status(node)).majority.voters) == 3 for node in cluster])
-
-    for is_ready in (lambda: linked(cluster), lambda: hosted(cluster), have_voters):
+    for is_ready in (lambda: linked(cluster), lambda: hosted(cluster), lambda: voting(cluster)):
         assert await eventually(is_ready)
     return cluster
 

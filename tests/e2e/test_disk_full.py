@@ -20,7 +20,7 @@ from crdtmesh.sdk.client.client import Client
 from crdtmesh.sdk.errors import CallError, StorageFailed
 from tests.e2e.actors import Goods
 from tests.e2e.cli import crdtmesh, eventually
-from tests.e2e.conftest import Nodes, hosted, linked
+from tests.e2e.conftest import Nodes, hosted, linked, voting
 from tests.e2e.disks import is_ready
 from tests.e2e.shop import add as add_item
 from tests.e2e.watch import status, value
@@ -105,6 +105,7 @@ async def test_others_take_over_the_actors_of_a_node_whose_disk_is_full(nodes: N
     full = await nodes.start("a", "--data-dir", str(small_disk / "a"), "--socket", str(nodes.folder / "s"), actors=True)
     b, c = await asyncio.gather(*(nodes.start(name, join=full, actors=True) for name in "bc"))
     assert await eventually(lambda: linked([full, b, c]))
+    assert await eventually(lambda: voting([full, b, c]))
     assert await eventually(lambda: hosted([full, b, c]))
     names = [f"basket-{number}" for number in range(12)]
 

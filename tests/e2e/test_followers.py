@@ -8,7 +8,7 @@ from typing import Any
 from crdtmesh.sdk.client.client import Client
 from crdtmesh.sdk.errors import CallError
 from tests.e2e.cli import eventually
-from tests.e2e.conftest import Nodes, linked
+from tests.e2e.conftest import Nodes, linked, voting
 from tests.e2e.sales import Sold
 
 ACTORS = ("--actors", "tests.e2e.sales:system")
@@ -19,6 +19,7 @@ async def test_projection_gets_each_event_once_across_node_restarts(nodes: Nodes
     a = await nodes.start("a", *ACTORS)
     trio = [a, *await asyncio.gather(*(nodes.start(name, *ACTORS, join=a) for name in "bc"))]
     assert await eventually(lambda: linked(trio))
+    assert await eventually(lambda: voting(trio))
     async with Client(a.grpc) as client:
         assert await eventually(lambda: _put(client, "ann", "0"))
         for number in range(1, 20):

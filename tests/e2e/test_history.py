@@ -8,7 +8,7 @@ import contextlib
 from crdtmesh.sdk.client.client import Client
 from crdtmesh.sdk.entries.history import HistoryEvent
 from tests.e2e.cli import crdtmesh, eventually
-from tests.e2e.conftest import Nodes, hosted, linked
+from tests.e2e.conftest import Nodes, hosted, linked, voting
 
 COUNT = 40
 
@@ -18,6 +18,7 @@ async def test_a_reader_follows_an_actor_whose_node_is_killed(nodes: Nodes) -> N
     b, c = await asyncio.gather(nodes.start("b", join=a, actors=True), nodes.start("c", join=a, actors=True))
     trio = [a, b, c]
     assert await eventually(lambda: linked(trio))
+    assert await eventually(lambda: voting(trio))
     assert await eventually(lambda: hosted(trio))
     async with Client(a.grpc, timeout=30.0) as client:
         pid = await client.invoke("test", "ledger", "write", 0)

@@ -21,23 +21,12 @@ INCREMENT = Operation("increment", (1,))
 
 @pytest.fixture
 async def trio(nodes: Nodes) -> Trio:
-    trio = await start_trio(nodes)
-    assert await eventually(lambda: all_vote(trio.all))
-    return trio
+    return await start_trio(nodes)
 
 
 async def linked_to(node: LocalNode, peer: str) -> bool:
     """Whether a node has a link to a peer."""
     return any(found.name == peer and found.is_linked for found in (await status(node)).peers)
-
-
-async def all_vote(nodes: list[LocalNode]) -> bool:
-    """Returns whether each of these nodes lists all of them as voters of the mesh."""
-    for node in nodes:
-        systems = {system.system: system.voters for system in (await status(node)).systems}
-        if len(systems.get("_mesh", ())) < len(nodes):
-            return False
-    return True
 
 
 async def test_levels_with_one_and_with_two_of_three_nodes_gone(trio: Trio) -> None:

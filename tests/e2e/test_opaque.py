@@ -15,7 +15,7 @@ from crdtmesh.sdk.entries.entry_changes import changes_of
 from crdtmesh.sdk.errors import CallError, UnknownAction, UnknownActor
 from tests.e2e.actors import Goods
 from tests.e2e.cli import eventually
-from tests.e2e.conftest import Nodes, hosted, linked
+from tests.e2e.conftest import Nodes, hosted, linked, voting
 
 # A state that is replaced sooner than this is not kept as a revision.
 REVISION_INTERVAL_S = 2.1
@@ -28,6 +28,7 @@ async def test_an_opaque_actor_outlives_its_node_with_its_state_and_its_schedule
     b, c = await asyncio.gather(nodes.start("b", join=a, actors=True), nodes.start("c", join=a, actors=True))
     trio = [a, b, c]
     assert await eventually(lambda: linked(trio))
+    assert await eventually(lambda: voting(trio))
     assert await eventually(lambda: hosted(trio))
 
     answers = [await _call(node.grpc, "put", node.name) for node in trio]
@@ -56,6 +57,7 @@ async def test_paused_node_does_not_undo_the_writes_of_other_nodes_to_its_actor(
     b, c = await asyncio.gather(nodes.start("b", join=a, actors=True), nodes.start("c", join=a, actors=True))
     trio = [a, b, c]
     assert await eventually(lambda: linked(trio))
+    assert await eventually(lambda: voting(trio))
     assert await eventually(lambda: hosted(trio))
     pid = (await _call(a.grpc, "put", "before")).node
     (owner,) = [node for node in trio if node.pid == pid]

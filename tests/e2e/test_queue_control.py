@@ -12,7 +12,7 @@ from aiohttp.test_utils import RawTestServer
 
 from crdtmesh.sdk import Client
 from tests.e2e.cli import crdtmesh, eventually
-from tests.e2e.conftest import hosted, linked
+from tests.e2e.conftest import hosted, linked, voting
 
 
 class Service:
@@ -39,12 +39,7 @@ async def three(nodes):
     started = [first, *await asyncio.gather(*[nodes.start(name, *arguments, join=first) for name in "bc"])]
     assert await eventually(lambda: linked(started))
     assert await eventually(lambda: hosted(started))
-
-    async def all_vote():
-        async with Client(started[1].grpc) as client:
-            return len((await client.status()).majority.voters) == 3
-
-    assert await eventually(all_vote)
+    assert await eventually(lambda: voting(started))
     return started
 
 

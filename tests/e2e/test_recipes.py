@@ -20,10 +20,9 @@ from crdtmesh.sdk.errors import HandlerError
 from crdtmesh.testing import ActorTestKit
 from crdtmesh.trial.local_node import LocalNode, free_ports
 from tests.e2e.cli import eventually
-from tests.e2e.conftest import Nodes, linked
+from tests.e2e.conftest import Nodes, linked, voting
 from tests.e2e.machine import Machine
 from tests.e2e.test_guide import PYTHON, STARTS, agree, commands, runnable
-from tests.e2e.watch import status
 from tests.sdks.toolchains import ROOT
 
 pytestmark = pytest.mark.e2e
@@ -195,7 +194,7 @@ async def test_list_and_leaders_work_through_a_page_load_and_a_rolling_restart(n
     b, c = await asyncio.gather(*(nodes.start(name, *flags, join=a) for name in "bc"))
 
     async def is_whole() -> bool:
-        return await linked([a, b, c]) and all([len((await status(node)).majority.voters) == 3 for node in (a, b, c)])
+        return await linked([a, b, c]) and await voting([a, b, c])
 
     async def add(item: str, node: LocalNode) -> None:
         async with Client(node.grpc) as client:
