@@ -31,6 +31,9 @@ POOL_RESTORED: Final = "pool_restored.json"
 AWAITS_STATE: Final = "awaits_state"
 """Exists while a new member of a cluster has not received its first state. It is not part of a backup."""
 
+NEW_DISK: Final = "new_disk"
+"""Exists from the first start on an empty or restored store until the node has had a majority (`voting.new_disk`)."""
+
 ANNOUNCED: Final = "announced_records"
 """Exists only as a row: records of the ledger of folds that peers have shown before their entries arrived."""
 

@@ -50,14 +50,14 @@ class Machines(deployment.Deployment):
             self._settings[name] = {"expected_nodes": 0, **settings}
             self.start(name)
 
-    def restore(self, name: str) -> None:
-        """Starts a stopped node with default settings on a backup of its disk."""
+    def restore(self, name: str, **settings) -> None:
+        """Starts a stopped node with only these settings on a backup of its disk."""
         state = self._simulation.machines[name].disk.image.state
         for key, rewrite in OWN_ROWS.items():
             if row := rewrite(state.pop(key), name):
                 state[key] = row
         self.absent.discard(name)
-        self._settings[name] = {"expected_nodes": 0}
+        self._settings[name] = {"expected_nodes": 0, **settings}
         self.start(name)
 
     async def retire(self, name: str) -> None:

@@ -126,6 +126,11 @@ def predecessors(files: NodeFiles, earlier: Sequence[str]) -> list[bytes]:
     return [bytes.fromhex(run) for run in earlier if run not in copied]
 
 
+def has_run(files: NodeFiles) -> bool:
+    """Returns whether a run is recorded that did not come with a backup."""
+    return bool(predecessors(files, _read(files)))
+
+
 def forget_run(files: NodeFiles, replica: Replica, *, has_started: Callable[[], bool]) -> None:
     """Forgets this process's replica id if its start failed and it neither holds nor has claimed counter rights.
 

@@ -102,7 +102,7 @@ NODE_DUTIES = {
     "late rights": duties.RightsOfAnEndedRun,
     "stranded rights": operators.SearchForNewlyStrandedStock,
     "first state": duties.InitOfALocalActor,
-    **because("it asks a majority", "voters, store pool"),
+    **because("it asks a majority", "voters, store pool, new disk"),
     **because("it forwards calls", "remote replies, remote calls, remote probes, remote window, remote {system}"),
     **because("it uses the node's identity files", "identity, renewal, revocations, trust exchange"),
     **because("it follows gossip", "membership, own tag, own address, remembered peers"),

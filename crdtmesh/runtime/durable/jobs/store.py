@@ -17,7 +17,6 @@ from crdtmesh.runtime.durable.jobs.finished_rows import result_size_in
 from crdtmesh.runtime.durable.jobs.index import JobIndex
 from crdtmesh.runtime.durable.jobs.records import BALLOT, FAILOVER, FINAL, GENERATION_NOTE, LEGACY, SUBMITTED, Job, Run
 from crdtmesh.runtime.durable.jobs.reply_actions import REPLY_TO, ReplyTo, unanswered
-from crdtmesh.runtime.durable.own_work import is_own
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCall, schedule_in
 from crdtmesh.runtime.durable.task import RAISED_NOTE
 from crdtmesh.runtime.errors import ErrorCode
@@ -95,18 +94,19 @@ class JobStore:
         return None if cached is None else cached.record
 
     def may_be_forgotten(self, job: Job) -> bool:
-        """Whether this node may have ended its job on a disk that is now lost, so that it must not change the job.
+        """Whether this node may have ended its job on a disk that is lost or restored, so that it must not change it.
 
         It would write under the same ballot, and so could replace an outcome that a majority has confirmed.
         """
         kernel, key = self._kernel, records.key_of(job.id)
         if job.node != self._here or kernel.lease.has_had_majority or kernel.lease.is_survivor:
             return False
-        if self._here not in kernel.lease.voters and kernel.earlier_runs - {self._replica.replica_id}:
-            return False  # a non-voter stores no history, and its usual start without a majority is a mere restart
-        view = self._replica.read(key) if job.label.startswith(BALLOT) else None
-        dots = () if view is None else view.store.keys.get(encode(job.label), ())
-        return bool(dots) and not any(is_own(kernel, key, dot, "") for dot in dots)
+        if self._here not in kernel.lease.voters and not kernel.new_disk_runs:
+            return False  # only a voter's lease knows of the majorities of earlier runs
+        view = None if job.ballot is None else self._replica.read(key)
+        dots = () if view is None else view.store.keys.get(encode(records.field_of(job)), ())
+        runs_on_disk = kernel.new_disk_runs or {*kernel.earlier_runs, self._replica.replica_id}
+        return bool(dots) and not any(self._replica.writer_of(key, dot) in runs_on_disk for dot in dots)
 
     def call_of(self, job: Job) -> ScheduledCall | None:
         """Returns the stored call with a job's argument; None if it was removed or has not arrived.

@@ -151,9 +151,9 @@ class Cluster:
         return number in host.cancelled
 
 
-def store_legacy_job(node, job="j1"):
-    """Stores a job of this node as version 0.1.0 did."""
-    record = [Operation("put", ("job", [*ECHO, "echo", 0])), Operation("put", ("keeper", node.name))]
+def store_legacy_job(node, job="j1", owner=None):
+    """Stores a job as version 0.1.0 did. By default, this node owns it."""
+    record = [Operation("put", ("job", [*ECHO, "echo", 0])), Operation("put", ("keeper", owner or node.name))]
     call = stored_call(ECHO, "echo", TYPE_URL, b"", {JOB_METADATA: job}, None, CallDetails(CallKind.JOB))
     companions = [(call_key_of(job, 0), [Operation("set", (call,))])]
     node.replica.apply(Update(key_of(job), record, companions=companions), wall_ms=node.wall_ms)

@@ -443,8 +443,21 @@ def test_owner_with_an_empty_disk_runs_its_open_job_once_it_has_a_majority():
     assert [1, 0, 0] == cluster.started()
 
 
-@pytest.mark.parametrize("is_restart", [False, True])
-def test_offline_non_voter_runs_a_transferred_job_only_if_its_disk_is_older_than_its_process(is_restart):
+def test_owner_with_an_empty_disk_leaves_its_legacy_job_alone_without_a_majority():
+    cluster = Cluster()
+    replace_disk_of_a(cluster)
+    cluster.isolate("b")
+    store_legacy_job(cluster["b"], owner="a")
+    cluster.link("a", "b")
+    cluster.run(2 * GRACE_MS)
+    assert [] == cluster.turns["a"]
+    cluster.heal()
+    cluster.run(GRACE_MS)
+    assert [1, 0, 0] == cluster.started()
+
+
+@pytest.mark.parametrize("is_disk_new", [False, True])
+def test_offline_non_voter_runs_a_transferred_job_unless_its_disk_is_new(is_disk_new):
     cluster = Cluster("abcd", voters="abc")
     cluster.submit("a", delay_ms=3_600_000)
     cluster.run(2_000)
@@ -452,8 +465,8 @@ def test_offline_non_voter_runs_a_transferred_job_only_if_its_disk_is_older_than
     cluster.isolate("c")
     cluster.run(GRACE_MS)
     cluster["d"].replica.lease._was_current = False  # as after a start
-    cluster["d"].runtime.remember_runs([b"earlier"] if is_restart else [])
+    cluster["d"].runtime.note_new_disk([cluster["d"].replica.replica_id] if is_disk_new else [])
     moved = cluster.job("a")._replace(node="d", due_ms=0, is_placed=True)
     cluster["a"].replica.apply(Update(records.key_of("j1"), records.operations(moved)), wall_ms=cluster["a"].wall_ms)
     cluster.run(GRACE_MS)
-    assert is_restart == len(cluster.turns["d"])
+    assert (0 if is_disk_new else 1) == len(cluster.turns["d"])
