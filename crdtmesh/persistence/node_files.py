@@ -19,7 +19,7 @@ RUNS: Final = "runs.json"
 PEERS: Final = "peers.json"
 HTTP_HOSTS: Final = "http_hosts.json"
 COPIED_RUNS: Final = "copied_runs.json"
-"""In a backup, and in a store that was restored from it: the contents of `RUNS` at the time of the backup."""
+"""The earlier runs whose last writes the store may lack, because it is a backup, or was restored, set back or lost."""
 NAMES: Final = (RUNS, PEERS, HTTP_HOSTS, COPIED_RUNS)
 
 # These two exist only as rows, and each holds a list of node names.
@@ -108,6 +108,11 @@ class NodeFiles:
                 sync(file.fileno())
             draft.replace(path)
             sync_names(self._folder)
+
+    def mark_runs_as_copied(self) -> None:
+        """Records that the store no longer is the one that the runs in `RUNS` have left."""
+        if (runs := self.read(RUNS)) is not None:
+            self.write(COPIED_RUNS, runs)
 
     def move_from(self, other: "NodeFiles") -> None:
         """Moves all files from the other location to this one."""

@@ -161,6 +161,7 @@ def restore_database(
             if moved.exists():
                 raise StoreExists(f"{moved} is left from an earlier move; delete it, or move it away")
         copied = write_database_copy(copy, options, replaces=replaces)
+        NodeFiles(directory).mark_runs_as_copied()  # the next start moves these files into the store
         if not has_store:
             return copied, None
         DatabaseNote(str(options.url), options.node, 0, 0).write(directory)
