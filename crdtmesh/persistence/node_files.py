@@ -116,6 +116,7 @@ class NodeFiles:
 
     def move_from(self, other: "NodeFiles") -> None:
         """Moves all files from the other location to this one."""
-        for name, data in other.read_all().items():
-            self.write(name, data)
-            other.write(name, None)
+        for name in (NEW_DISK, *NAMES):
+            if (data := other.read(name)) is not None:
+                self.write(name, data)
+                other.write(name, None)

@@ -25,7 +25,7 @@ from crdtmesh.persistence.copies import Copied, Copy, Source, file_source, write
 from crdtmesh.persistence.directory_lock import LOCK_NAME, lock
 from crdtmesh.persistence.errors import StoreExists, StoreForeign, StoreInUse, shown
 from crdtmesh.persistence.meta_checks import check_meta
-from crdtmesh.persistence.node_files import NodeFiles
+from crdtmesh.persistence.node_files import NEW_DISK, NodeFiles
 from crdtmesh.persistence.row_codec import StorageKeys
 from crdtmesh.persistence.sql.copies import database_source, write_database_copy
 from crdtmesh.persistence.sql.store import SqlOptions
@@ -122,7 +122,8 @@ def restore(file: Path, directory: Path, *, node: str, cluster: str, keys: Stora
     """
     path = directory / DATABASE_NAME
     # The root of an empty ext4 volume has `lost+found`.
-    left = {directory / LOCK_NAME, directory / "lost+found", *drafts_of(path, COPY), *drafts_of(path, EMPTY)}
+    left = {directory / name for name in (LOCK_NAME, NEW_DISK, "lost+found")}
+    left |= {*drafts_of(path, COPY), *drafts_of(path, EMPTY)}
     is_new, had_database = not directory.exists(), DatabaseNote.read(directory) is not None
     if not is_new and (path.exists() if had_database else {*directory.iterdir()} - left):
         raise StoreExists(f"data directory {directory} is not empty; name another by --data-dir, or move it away")
@@ -161,7 +162,6 @@ def restore_database(
             if moved.exists():
                 raise StoreExists(f"{moved} is left from an earlier move; delete it, or move it away")
         copied = write_database_copy(copy, options, replaces=replaces)
-        NodeFiles(directory).mark_runs_as_copied()  # the next start moves these files into the store
         if not has_store:
             return copied, None
         DatabaseNote(str(options.url), options.node, 0, 0).write(directory)

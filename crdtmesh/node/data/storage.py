@@ -163,6 +163,8 @@ class NodeStorage:
         replica.load(self.store.load(), disk_id=self.store.disk_id)
         self._replica = replica
         try:
+            if self._url is not None:  # runs in the directory were on the SQLite store that a restore has replaced
+                self._other_files.mark_runs_as_copied()
             self.files.move_from(self._other_files)
             if self._may_lack_runs:
                 self.files.mark_runs_as_copied()

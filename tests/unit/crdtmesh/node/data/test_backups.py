@@ -16,7 +16,7 @@ from crdtmesh.node.rights.own_rights import begin_run, predecessors
 from crdtmesh.persistence.base import StateRecord
 from crdtmesh.persistence.directory_lock import LOCK_NAME, lock
 from crdtmesh.persistence.errors import CorruptRecord, StoreExists, StoreForeign, StoreInUse
-from crdtmesh.persistence.node_files import NodeFiles
+from crdtmesh.persistence.node_files import NEW_DISK, NodeFiles
 from crdtmesh.persistence.sqlite import SqliteOptions, SqliteStore
 from crdtmesh.persistence.store_files import DATABASE_NAME
 from crdtmesh.replication.log.checkpoint import PEERS_KEY, PeersRow
@@ -183,9 +183,10 @@ def test_a_restored_node_knows_the_peers_that_were_on_no_list_yet(tmp_path: Path
     assert PeersRow("", frozenset(others)) == PeersRow.of(row.data)
 
 
-def test_restore_accepts_the_root_of_a_new_volume(directory: Path, tmp_path: Path) -> None:
+def test_restore_accepts_the_root_of_a_new_or_emptied_volume(directory: Path, tmp_path: Path) -> None:
     back_up(directory, tmp_path / "backup")
     (tmp_path / "volume/lost+found").mkdir(parents=True)
+    (tmp_path / "volume" / NEW_DISK).touch()
     restore(tmp_path / "backup", tmp_path / "volume", node="a", cluster="c")
 
     store, replica = opened(tmp_path / "volume", "a")

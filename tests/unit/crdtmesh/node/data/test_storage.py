@@ -16,7 +16,7 @@ from crdtmesh.node.cores import make_replica
 from crdtmesh.node.data.storage import NodeStorage
 from crdtmesh.node.data.store_access import DatabaseNote, storage_keys
 from crdtmesh.persistence import directory_lock
-from crdtmesh.persistence.node_files import RUNS
+from crdtmesh.persistence.node_files import NEW_DISK, RUNS
 
 KEY, OTHER = b"k" * 32, b"o" * 32
 DATABASE = "postgresql://mesh@127.0.0.1:1/mesh"
@@ -33,16 +33,17 @@ async def opened(config):
     return storage
 
 
-async def test_small_files_move_into_a_store_that_gets_encrypted(tmp_path, monkeypatch):
+@pytest.mark.parametrize("name", [RUNS, NEW_DISK])
+async def test_small_files_move_into_a_store_that_gets_encrypted(name, tmp_path, monkeypatch):
     plain = await opened(config_in(tmp_path))
-    plain.files.write(RUNS, b"earlier runs")
+    plain.files.write(name, b"earlier runs")
     plain.close()
-    assert (tmp_path / "data" / RUNS).exists()
+    assert (tmp_path / "data" / name).exists()
     monkeypatch.setenv("CRDTMESH_STORAGE_KEY", base64.b64encode(KEY).decode())
     for _ in range(2):
         encrypted = await opened(config_in(tmp_path))
         encrypted.close()
-        assert b"earlier runs" == encrypted.files.read(RUNS)
+        assert b"earlier runs" == encrypted.files.read(name)
     assert [] == [path for path in (tmp_path / "data").iterdir() if b"earlier runs" in path.read_bytes()]
 
 
