@@ -123,7 +123,10 @@ def work_finishes(facts: Facts) -> Iterator[str]:
 
 
 def dies_by_its_policy(facts: Facts) -> Iterator[str]:
-    """guides/durable-calls.md, "Retries", and guides/jobs.md, "Retries". A task's policy covers its routes too."""
+    """guides/durable-calls.md, "Retries", and guides/jobs.md, "Retries". A task's policy covers its routes too.
+
+    A turn whose state expires meanwhile uses an attempt, as in a crash (reference/instance-expiry.md).
+    """
     if (reason := facts.history.dead_letters.get(facts.unit)) is None:
         return
     call = facts.call
@@ -137,7 +140,12 @@ def dies_by_its_policy(facts: Facts) -> Iterator[str]:
     attempts = call.policy.attempts if call.policy else 9 if is_message else 1
     if not raised and call.by != "job":  # interruptions alone
         attempts = max(attempts, 9)
-    if raised + _ATTEMPTS_PER_DISRUPTION * len(facts.history.disruptions) < attempts:
+    expired = sum(
+        run.end == "returned" and each.may_have_expired_in(run.started_s, run.ended_s)
+        for each in facts.chain
+        for run in each.runs[:-1]
+    )
+    if raised + expired + _ATTEMPTS_PER_DISRUPTION * len(facts.history.disruptions) < attempts:
         yield f"died after {raised} exceptions, with {attempts} attempts: {reason}"
 
 

@@ -102,6 +102,18 @@ def test_task_dies_only_after_its_attempts_or_a_refusal(ends, expected):
 
 
 @pytest.mark.parametrize(
+    ("ttl_s", "attempts", "is_violated"), [(5, 2, False), (5, 3, True), (1_800, 2, True), (0, 2, True)]
+)
+def test_turn_that_outlasts_its_state_uses_one_attempt(ttl_s, attempts, is_violated):
+    runs = [replace(run_of(1), ended_s=9), run_of(2, "error", at_s=10)]
+    listed = {"unfinished": {UNIT: "given up"}, "dead_letters": {UNIT: "handler_error"}}
+
+    rules = violated("durable", *runs, policy=Policy(attempts=attempts), ttl_s=ttl_s, **listed)
+
+    assert is_violated == ("dies_by_its_policy" in rules)
+
+
+@pytest.mark.parametrize(
     ("third", "expected"),
     [
         (Period("crash node", "n1", 30, 31), []),
