@@ -235,8 +235,8 @@ def answered(history: History, finals: Sequence[FinalState]) -> list[str]:
 def progress(history: History, finals: Sequence[FinalState]) -> list[str]:
     """Level `local` waits for no other node: a node that is not stalled promptly answers reads and updates.
 
-    Entries that actors use are excluded, because updates wait for running turns and reads wait for those updates. A
-    decrement of a bounded counter may wait for rights from a peer, for a limited time. So may a write for the read of
+    Entries that actors use are excluded, because updates wait for running turns and reads wait for those updates. An
+    update that spends a bounded counter's rights may wait for them, for a limited time. So may a write for the read of
     an entry that looks expired.
     """
     del finals
@@ -246,10 +246,7 @@ def progress(history: History, finals: Sequence[FinalState]) -> list[str]:
         took_ns = call.completed_ns - call.invoked_ns
         if call.route is not Route.STATE or call.level != "local" or took_ns <= PROMPT_NS or call.key in acted:
             continue
-        may_need_rights = call.key.type_name == "BoundedCounter" and any(
-            operation.name == "decrement" for operation in call.operations
-        )
-        allowed_ns = PROMPT_NS + (_reclaiming_ns(history, call) + RIGHTS_WAIT_NS if may_need_rights else 0)
+        allowed_ns = PROMPT_NS + _rights_wait_ns(history, call)
         if call.is_update and _may_look_expired(history, call):
             allowed_ns += EXPIRY_READ_NS
         if took_ns > allowed_ns + history.stalled_ns(call.node, call.invoked_ns, call.completed_ns):
@@ -287,6 +284,14 @@ def _was_extended(history: History, call: Call, updates: Sequence[Call]) -> bool
         if started_ns <= earlier.invoked_ns and earlier.completed_ns < call.invoked_ns
         for event in extensions
     )
+
+
+def _rights_wait_ns(history: History, call: Call) -> int:
+    """Returns how long a call may wait for rights. A transfer waits only for its own node's, and fetches none."""
+    names = {operation.name for operation in call.operations} if call.key.type_name == "BoundedCounter" else set()
+    if "decrement" in names:
+        return _reclaiming_ns(history, call) + RIGHTS_WAIT_NS
+    return _reclaiming_ns(history, call) if "transfer" in names else 0
 
 
 def _reclaiming_ns(history: History, call: Call) -> int:

@@ -273,9 +273,9 @@ def test_only_a_decrement_of_a_bounded_counter_may_wait_for_peers_and_not_for_lo
     assert is_flagged("increment", 2)
 
 
-def test_decrement_may_first_wait_for_the_rights_of_a_node_that_has_just_restarted() -> None:
-    def is_flagged(*, after_s: int, took_s: int) -> bool:
-        slow = call(COUNTER._replace(type_name="BoundedCounter"), Operation("decrement"))
+def test_update_may_first_wait_for_the_rights_of_a_node_that_has_just_restarted() -> None:
+    def is_flagged(operation: str = "decrement", *, after_s: int, took_s: int) -> bool:
+        slow = call(COUNTER._replace(type_name="BoundedCounter"), Operation(operation))
         slow.invoked_ns = after_s * 1_000_000_000
         slow.completed_ns = (after_s + took_s) * 1_000_000_000
         return bool(checkers.progress(History([slow], runs={"n1": [(0, 1), (2, None)]}), []))
@@ -283,6 +283,10 @@ def test_decrement_may_first_wait_for_the_rights_of_a_node_that_has_just_restart
     assert not is_flagged(after_s=1, took_s=9)
     assert is_flagged(after_s=1, took_s=11)
     assert is_flagged(after_s=5, took_s=7)
+    assert not is_flagged("transfer", after_s=1, took_s=4)
+    assert is_flagged("transfer", after_s=1, took_s=6)
+    assert is_flagged("transfer", after_s=5, took_s=2)
+    assert is_flagged("increment", after_s=1, took_s=2)
 
 
 def test_only_a_write_of_an_entry_that_may_look_expired_waits_for_a_read_and_not_for_long() -> None:
