@@ -110,7 +110,7 @@ class NodeFiles:
             sync_names(self._folder)
 
     def mark_runs_as_copied(self) -> None:
-        """Records that the store no longer is the one that the runs in `RUNS` have left."""
+        """Records that the store may lack the last writes of every run in `RUNS`."""
         if (runs := self.read(RUNS)) is not None:
             self.write(COPIED_RUNS, runs)
 
