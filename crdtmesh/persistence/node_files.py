@@ -13,7 +13,6 @@ from typing import Final, Protocol
 from crdtmesh.common.file_owners import create_file
 from crdtmesh.common.operating_system import sync
 from crdtmesh.persistence.store_files import sync_names
-from crdtmesh.persistence.threaded import ThreadedStore
 
 RUNS: Final = "runs.json"
 PEERS: Final = "peers.json"
@@ -71,7 +70,7 @@ class NodeFiles:
         store: keeps the files in place of the folder.
     """
 
-    def __init__(self, folder: Path, store: ThreadedStore | None = None) -> None:
+    def __init__(self, folder: Path, store: FileStore | None = None) -> None:
         self._folder = folder
         self._store = store
 

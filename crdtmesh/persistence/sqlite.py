@@ -25,6 +25,7 @@ from crdtmesh.persistence.base import Completion, StoreMeta
 from crdtmesh.persistence.directory_lock import PATIENCE_S, DirectoryLock, lock
 from crdtmesh.persistence.errors import CorruptRecord, StoreFailed, WriteLocked, WriteRefused, shown
 from crdtmesh.persistence.meta_checks import check_meta
+from crdtmesh.persistence.node_files import NodeFiles
 from crdtmesh.persistence.row_codec import StorageKeys
 from crdtmesh.persistence.store_files import (
     DATABASE_NAME,
@@ -158,6 +159,7 @@ class _SqliteBackend:
                 close_to_others(self._path)
                 secure_log(self._path)
             else:
+                NodeFiles(options.directory).mark_runs_as_copied()  # first, because no later `open` sees the loss
                 create(self._path, node=options.node, cluster=options.cluster)
                 meta = StoreMeta(node=options.node, cluster=options.cluster, is_fresh=True)
             self._connect()

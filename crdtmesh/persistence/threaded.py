@@ -36,6 +36,7 @@ from crdtmesh.persistence.errors import (
     WriteRefused,
 )
 from crdtmesh.persistence.folding import FileRecord, Folder
+from crdtmesh.persistence.node_files import COPIED_RUNS, RUNS
 from crdtmesh.persistence.reencryption import Reencryption
 from crdtmesh.persistence.row_codec import FORMAT_ENCRYPTED, PLAIN, RowCodec, StorageKeys, key_ids_in
 
@@ -201,7 +202,7 @@ class ThreadedStore:
                 self._files.update(zip(*self._codec.decode("files", rows), strict=True))
 
     def _rewrite(self, node: str) -> None:
-        records: list[Record] = []
+        records: list[Record | FileRecord] = []
         last = max(self._rewritten, default=b"")
         with self._backend.snapshot() as snapshot:
             for rows in snapshot.pages("state"):
@@ -210,6 +211,9 @@ class ThreadedStore:
                         records.append(StateRecord(key, self._rewritten[key](data, node) or None))
                 if rows[-1][0] >= last:
                     break
+        if (runs := self.read_file(RUNS)) is not None:  # in this commit, because no later `open` sees the set-back
+            self._files[COPIED_RUNS.encode()] = runs
+            records.append(FileRecord(COPIED_RUNS.encode(), runs))
         self._announce_key()
         transaction = self._folder.fold([records])
         transaction.ends_set_back = True

@@ -73,7 +73,7 @@ class NodeStorage:
         self._releasing = contextlib.ExitStack()
         self._lasting: list[str] = []
         self._key_problem = ""
-        self._is_spawn_logged = self._may_lack_runs = False
+        self._is_spawn_logged = False
         self._note: DatabaseNote | None = None
         self._replica: Replica | None = None
         _check(config, claims=self.claims)
@@ -146,7 +146,6 @@ class NodeStorage:
     def _opened(self, store: ThreadedStore) -> StoreMeta:
         meta = store.open()
         self.store = store
-        self._may_lack_runs = meta.is_fresh or meta.is_set_back
         self._releasing.callback(store.close)
         return meta
 
@@ -166,8 +165,6 @@ class NodeStorage:
             if self._url is not None:  # runs in the directory were on the SQLite store that a restore has replaced
                 self._other_files.mark_runs_as_copied()
             self.files.move_from(self._other_files)
-            if self._may_lack_runs:
-                self.files.mark_runs_as_copied()
         except OSError as error:
             raise StartError(f"the files of {self.config.data_path} can't be moved: {error.strerror}") from None
 
