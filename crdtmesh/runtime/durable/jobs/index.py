@@ -77,6 +77,11 @@ class JobIndex:
         """The nodes that own unfinished jobs."""
         return self._owned.keys()
 
+    @property
+    def has_due(self) -> bool:
+        """Whether any job is due and not running."""
+        return any(group.waiting for group in self._groups.values())
+
     def owned_by(self, node: str) -> Collection[str]:
         """Returns the ids of a node's unfinished jobs."""
         return self._owned.get(node, {}).keys()

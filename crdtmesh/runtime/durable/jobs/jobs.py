@@ -527,6 +527,8 @@ class Jobs:
 
     def next_work_ns(self) -> int:
         """Returns when the next delayed job, retry or paced start is due, or NEVER_NS. Periodic checks do not count."""
+        if self._lease.awaits_absent_voter and self._index.has_due:
+            return self._kernel.now_ns
         due_ms = self._index.next_due_ms
         due_ns = NEVER_NS if due_ms is None else self._kernel.now_ns + (due_ms - self._kernel.agreed_ms) * MS_NS
         return min(due_ns, self._pacing.next_ns())
