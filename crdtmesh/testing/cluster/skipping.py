@@ -34,7 +34,7 @@ _IDLE_JUMPS_MAX: Final = 24
 STRETCH_S_MAX = 900
 """Limit on the seconds that are simulated in full without a jump. They take about half a minute."""
 BUSY_S_MAX = 7_200
-"""Limit on all seconds of a run that are simulated in full."""
+"""Limit on all seconds of a run that are simulated in full, except the waits for absent voters that jumps cause."""
 
 
 def run_until_done(simulation: Simulation, task: asyncio.Task[Any]) -> None:
@@ -44,7 +44,7 @@ def run_until_done(simulation: Simulation, task: asyncio.Task[Any]) -> None:
         Endless: the test waits for something that cannot happen, or has passed a limit.
     """
     scheduler, errors = simulation.scheduler, simulation.errors
-    check_ns = skipped_at_ns = idle_jumps = 0
+    check_ns = skipped_at_ns = idle_jumps = waited_ns = 0
     while not (task.done() or errors):
         now_ns = scheduler.now_ns
         if now_ns >= check_ns:
@@ -57,17 +57,27 @@ def run_until_done(simulation: Simulation, task: asyncio.Task[Any]) -> None:
                 _skip(simulation, int(min(idle_ns, _SKIP_NS_MAX)) - _LEAD_NS)
                 skipped_at_ns = scheduler.now_ns
                 idle_jumps = idle_jumps + 1 if idle_ns > _NEVER_NS else 0
+            elif _awaits_absent_voter(simulation):
+                waited_ns += _RETRY_NS
             if idle_jumps > _IDLE_JUMPS_MAX:
                 raise Endless(f"{_waiting(task)}, but nothing is left that could happen")
             if now_ns - skipped_at_ns > STRETCH_S_MAX * SECOND_NS:
                 raise _too_busy(simulation, task, f"no time could be skipped for {STRETCH_S_MAX} s")
-            if now_ns - simulation.skipped_ns > BUSY_S_MAX * SECOND_NS:
+            if now_ns - simulation.skipped_ns - waited_ns > BUSY_S_MAX * SECOND_NS:
                 raise _too_busy(simulation, task, f"{BUSY_S_MAX} s were simulated in full")
         scheduler.run_next()
 
 
 def _has_running_node(simulation: Simulation) -> bool:
     return any(process.is_node and not process.is_stopped for process in simulation.processes.values())
+
+
+def _awaits_absent_voter(simulation: Simulation) -> bool:
+    """Whether nothing has happened for a quiet second, and a node may be waiting for a voter."""
+    if simulation.scheduler.now_ns <= simulation.busy_until_ns:
+        return False
+    nodes = [machine.node for machine in simulation.machines.values() if machine.node is not None]
+    return any(node.engine.runtime.awaits_absent_voter for node in nodes)
 
 
 def _idle_ns(simulation: Simulation) -> float:

@@ -4,6 +4,7 @@ import pytest
 
 from crdtmesh import testing
 from crdtmesh.sdk import Context, PNCounter, System, action, timer
+from crdtmesh.testing.cluster import skipping
 
 pytestmark = pytest.mark.slow
 
@@ -69,3 +70,27 @@ def test_due_work_runs_while_a_voter_is_absent(state, fault, absent):
         assert "call" in ran
 
     run()
+
+
+@pytest.mark.parametrize(("minutes", "is_too_long"), [(30, False), (120, True)])
+def test_waits_for_an_absent_voter_do_not_count_toward_the_limit_of_a_run(minutes, is_too_long, monkeypatch):
+    monkeypatch.setattr(skipping, "BUSY_S_MAX", 170)
+    system, ran = System("clock"), []
+
+    @system.actor("tower", state=dict)
+    class Tower:
+        @timer(cron="* * * * *")
+        def ring(self, ctx: Context) -> None:
+            ran.append(ctx)
+
+    @testing.simulated(system, seeds=1)
+    async def run(cluster):
+        cluster.crash("n1")
+        await cluster.advance(minutes * 60 + 30)
+
+    if is_too_long:
+        with pytest.raises(testing.Counterexample, match="170 s were simulated in full"):
+            run()
+    else:
+        run()
+        assert minutes == len(ran)
