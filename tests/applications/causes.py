@@ -94,7 +94,7 @@ def explains(application: Application, history: History, failure: Failure) -> bo
 def explains_attempt(facts: Facts, attempt: Attempt) -> bool:
     """Whether the error of a request has a cause, at its actor or behind its route."""
     if attempt.error == "InvalidRequest":
-        return attempt.outcome == "unknown" and _is_unsafe_retry(facts, attempt)
+        return attempt.outcome == "unknown" and (_is_unsafe_retry(facts, attempt) or _needs_force(facts, attempt))
     if attempt.error == "CallTimeout" and _is_late_attempt(facts, attempt):
         return True
     if attempt.error == "status" and _is_unsafe_retry(facts, attempt):  # reference/contracts.md: it is repeated
@@ -127,9 +127,21 @@ def _is_unsafe_retry(facts: Facts, attempt: Attempt) -> bool:
     return any(each.outcome == "unknown" for each in others) and any(map(_may_lack_ids, targets))
 
 
+def _needs_force(facts: Facts, attempt: Attempt) -> bool:
+    """reference/durable-work.md, "Beyond a limit": a dead letter was retried, and its route's target has lost ids."""
+    retries = [each for each in facts.application.operations if each.kind == "retry"]
+    is_retried = facts.origin.unit in facts.history.dead_letters and any(
+        each.at_s <= attempt.started_s for each in retries
+    )
+    return is_retried and any(_is_crowded(each.route) for each in facts.chain if each.route and each.returned)
+
+
 def _may_lack_ids(facts: Facts) -> bool:
-    is_crowded = facts.application.has_small_limits and len(facts.neighbours) >= SMALL_LIMIT
-    return is_crowded or facts.actor.kind not in SINGLE_WRITERS
+    return _is_crowded(facts) or facts.actor.kind not in SINGLE_WRITERS
+
+
+def _is_crowded(facts: Facts) -> bool:
+    return facts.application.has_small_limits and len(facts.neighbours) >= SMALL_LIMIT
 
 
 def _is_late_attempt(facts: Facts, attempt: Attempt) -> bool:

@@ -6,10 +6,22 @@ import pytest
 
 from tests.applications import program
 from tests.applications.checker import violations
+from tests.applications.facts import SMALL_LIMIT
 from tests.applications.features import FEATURES, pairs_of
 from tests.applications.generator import draw
 from tests.applications.history import Attempt, Failure, History, Period, Run, Unit, View
-from tests.applications.program import Actor, Application, Call, Fail, Policy, Work, Write, is_valid, source
+from tests.applications.program import (
+    Actor,
+    Application,
+    Call,
+    Fail,
+    Operation,
+    Policy,
+    Work,
+    Write,
+    is_valid,
+    source,
+)
 from tests.applications.shrinker import shrink
 
 UNIT = Unit("a1", 0)
@@ -43,6 +55,28 @@ def test_accepted_task_must_run_or_be_a_dead_letter():
 @pytest.mark.parametrize(("by", "expected"), [("client with id", []), ("durable", ["applied_once"])])
 def test_only_a_client_may_be_applied_again_after_the_window(by, expected):
     assert expected == violated(by, run_of(1), run_of(2, at_s=700), state=["a1.0#1", "a1.0#2"])
+
+
+@pytest.mark.parametrize(
+    ("has_small_limits", "operation", "is_violated"),
+    [
+        (True, Operation("retry", 10), False),
+        (False, Operation("retry", 10), True),
+        (True, Operation("retry", 30), True),
+        (True, Operation("force", 10), True),
+    ],
+)
+def test_route_of_a_retried_dead_letter_is_refused_only_beyond_a_limit(has_small_limits, operation, is_violated):
+    nested = Call("nested", "b", "b2", (Call("forward", "z", "z3"),))
+    work = Work(Call("job", "a", "a1", (nested,))), Work(Call("client", "z", "z4"), copies=SMALL_LIMIT)
+    actors = Actor("a", kind="stateless"), Actor("b", kind="stateless"), Actor("z")
+    application = Application(actors, work, operations=(operation,), has_small_limits=has_small_limits)
+    runs = [run_of(1, unit=Unit("z4", copy)) for copy in range(SMALL_LIMIT)]
+    runs += run_of(1, "error", at_s=20), run_of(1, at_s=20, unit=Unit("b2", 0))
+    refused = Attempt(Unit("b2", 0), "a1.0#1", 20, "unknown", ended_s=20, error="InvalidRequest")
+    history = History(runs, [refused], 100, dead_letters={UNIT: "handler_error"})
+
+    assert is_violated == ("error_has_a_cause" in [each.rule for each in violations(application, history)])
 
 
 def test_write_that_was_not_applied_must_be_absent():
