@@ -8,11 +8,13 @@ from __future__ import annotations
 
 import asyncio
 import atexit
+import concurrent.futures
 import contextlib
 import os
+import queue
 import threading
 from collections.abc import Coroutine
-from typing import Any, Final, TypeVar
+from typing import Any, Final, Generic, TypeVar
 
 from crdtmesh.sdk.modes import open_iterators
 from crdtmesh.sdk.transport import in_process
@@ -27,6 +29,39 @@ _END_TIMEOUT_S: Final = 1.0
 # How often a waiting caller wakes, so that Python runs its signal handlers. A signal does not end the wait if it
 # arrives just before it, or at another thread.
 _SIGNAL_CHECK_S: Final = 0.25
+
+
+class _Call(Generic[T]):
+    """A coroutine that runs on the background loop while another thread waits for it.
+
+    Ctrl-C may raise between any two instructions of the waiting thread. With `run_coroutine_threadsafe`, that could
+    leave a call running that nobody can cancel, or leave its future locked, which blocks the loop.
+    """
+
+    def __init__(self, coroutine: Coroutine[Any, Any, T]) -> None:
+        self._coroutine = coroutine
+        self._task: asyncio.Task[T] | None = None
+        self._ended: queue.SimpleQueue[asyncio.Task[T]] = queue.SimpleQueue()
+
+    def start(self, running: set[asyncio.Task[Any]]) -> None:
+        """Starts the call, and keeps it in `running` until it ends. Runs on the loop."""
+        self._task = asyncio.create_task(self._coroutine)
+        running.add(self._task)
+        self._task.add_done_callback(running.discard)
+        self._task.add_done_callback(self._ended.put)
+
+    def cancel(self) -> None:
+        """Cancels the call, whether or not it has started. Runs on the loop."""
+        if self._task is None:
+            self._coroutine.close()
+        else:
+            self._task.cancel()
+
+    def wait(self) -> asyncio.Task[T]:
+        """Blocks until the call has ended."""
+        while True:
+            with contextlib.suppress(queue.Empty):
+                return self._ended.get(timeout=_SIGNAL_CHECK_S)
 
 
 class _Background:
@@ -47,15 +82,16 @@ class _Background:
             call.close()
             when = "while the program exits" if self._has_ended else "from its own background thread"
             raise ClientUnusable(f"the blocking client cannot be used {when}", outcome="not_applied")
-        future = asyncio.run_coroutine_threadsafe(self._tracked(call), self._loop)
+        pending = _Call(call)
         try:
-            while not future.done():
-                with contextlib.suppress(TimeoutError):
-                    future.exception(_SIGNAL_CHECK_S)
-            return future.result()
+            self._loop.call_soon_threadsafe(pending.start, self._calls)
+            task = pending.wait()
         except BaseException:
-            future.cancel()  # after Ctrl-C, cancel the call at the node too
+            self._loop.call_soon_threadsafe(pending.cancel)  # after Ctrl-C, cancel the call at the node too
             raise
+        if task.cancelled():
+            raise concurrent.futures.CancelledError
+        return task.result()
 
     def end(self) -> None:
         """Lets calls and open iterators finish briefly, cancels the remaining tasks, and stops the loop."""
@@ -63,15 +99,6 @@ class _Background:
         with contextlib.suppress(TimeoutError):
             asyncio.run_coroutine_threadsafe(self._finish(), self._loop).result(4 * _END_TIMEOUT_S)
         self._loop.call_soon_threadsafe(self._loop.stop)
-
-    async def _tracked(self, call: Coroutine[Any, Any, T]) -> T:
-        task = asyncio.current_task()
-        assert task is not None
-        self._calls.add(task)
-        try:
-            return await call
-        finally:
-            self._calls.discard(task)
 
     async def _finish(self) -> None:
         await _wait(self._calls)  # an interrupted call may still be releasing a lock
