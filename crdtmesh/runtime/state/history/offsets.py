@@ -22,6 +22,7 @@ node does a quorum read of the offset, under its own ballot, before it delivers 
 
 from bisect import bisect_right
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from struct import Struct
 from typing import Final, NamedTuple
 
@@ -157,7 +158,8 @@ def all_offsets(replica: Replica, state: EntryKey, places: bytes) -> dict[tuple[
     for key in replica.companions(EntryKey(state.system, prefix, PLACE_TYPE)) if places else ():
         entry = replica.peek(key)
         if entry is not None and isinstance(place := entry.value(), int):
-            found[moved_offset_id(key)] = place
+            with suppress(ValueError):  # a malformed key from a peer
+                found[moved_offset_id(key)] = place
     found.update(embedded_offsets(places))
     return found
 
