@@ -55,7 +55,8 @@ class _Call(Generic[T]):
         if self._task is None:
             self._coroutine.close()
         else:
-            self._task.cancel()
+            # After its first step, in which a lock that is being released stops its renewal.
+            self._task.get_loop().call_soon(self._task.cancel)
 
     def wait(self) -> asyncio.Task[T]:
         """Blocks until the call has ended."""

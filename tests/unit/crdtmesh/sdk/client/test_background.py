@@ -6,6 +6,7 @@ import gc
 import itertools
 import sys
 import threading
+from unittest import mock
 
 import pytest
 
@@ -31,17 +32,23 @@ class Interrupter:
 
 
 def is_interrupted(loop, call, instructions):
-    previous = sys.gettrace()
+    """Makes the call in a new thread, because an exception from a trace function can leave `sys.exc_info` set."""
+
+    def run():
+        sys.settrace(Interrupter(instructions))
+        try:
+            loop.run(call)
+        finally:
+            sys.settrace(None)
+
     gc.disable()  # so that no finalizer of another test is interrupted
-    sys.settrace(Interrupter(instructions))
     try:
-        loop.run(call)
-    except KeyboardInterrupt:
-        return True
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            error = pool.submit(run).exception()
     finally:
-        sys.settrace(previous)
         gc.enable()
-    return False
+    assert error is None or isinstance(error, KeyboardInterrupt)
+    return error is not None
 
 
 async def other_tasks():
@@ -73,6 +80,22 @@ def test_interrupt_of_a_call_that_ends_leaves_the_loop_usable(loop):
             break
         assert set() == asyncio.run_coroutine_threadsafe(other_tasks(), loop._loop).result(10), instructions
     assert instructions > 0
+
+
+def test_call_that_is_interrupted_at_once_still_begins(loop, monkeypatch):
+    steps, may_continue = [], threading.Event()
+
+    async def release():
+        steps.append("begun")
+        await asyncio.sleep(60)
+
+    monkeypatch.setattr(background._Call, "wait", mock.Mock(side_effect=KeyboardInterrupt))
+    loop._loop.call_soon_threadsafe(may_continue.wait)
+    with pytest.raises(KeyboardInterrupt):
+        loop.run(release())
+    may_continue.set()
+    assert set() == asyncio.run_coroutine_threadsafe(other_tasks(), loop._loop).result(10)
+    assert ["begun"] == steps
 
 
 def test_call_that_the_exit_cancels_raises_an_ordinary_exception(loop, monkeypatch):
