@@ -1,4 +1,4 @@
-"""The runtime skips a replicated key whose hex digits are malformed, instead of stopping the node."""
+"""The runtime skips a replicated key that is malformed, instead of stopping the node."""
 
 from unittest import mock
 
@@ -8,7 +8,9 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.agreement.ballots import Ballot
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.update import Update
+from crdtmesh.runtime.definition import MESH_SYSTEM
 from crdtmesh.runtime.durable.jobs import records
+from crdtmesh.runtime.registry import instances
 from crdtmesh.runtime.state.history import offsets
 from crdtmesh.runtime.turns import piped_results
 from tests.unit.crdtmesh.runtime.durable.jobs.cluster import Cluster
@@ -62,3 +64,12 @@ def test_offset_with_a_malformed_key_is_ignored(suffix):
     store(node, moved, [Operation("set", (5,))])
     store(node, moved._replace(key=f"{STATE.key}{offsets.PLACES_MARK}1.{suffix}"), [Operation("set", (9,))])
     assert {(bytes(12), 1): 3, (b"\x01" * 12, 2): 5} == offsets.all_offsets(node.replica, STATE, places)
+
+
+@pytest.mark.parametrize("prefix", [instances.SPAWNED_PREFIX, instances.NAMESAKE_PREFIX])
+def test_record_of_an_instance_with_another_type_is_ignored(prefix):
+    node = Node()
+    key = EntryKey(MESH_SYSTEM, f"{prefix}shop\x1fcart", "LWWMap")
+    store(node, key, [Operation("put", ("field", 1))])
+    node.advance(10)
+    assert [] == node.runtime.instances.losing_writes(key)
