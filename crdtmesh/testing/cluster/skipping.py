@@ -35,6 +35,8 @@ STRETCH_S_MAX = 900
 """Limit on the seconds that are simulated in full without a jump. They take about half a minute."""
 BUSY_S_MAX = 7_200
 """Limit on all seconds of a run that are simulated in full, except the waits for absent voters that jumps cause."""
+_ABSENCE_FACTOR: Final = 2
+"""Raises that limit once a run has had such a wait, because each due time then takes up to this many times as long."""
 
 
 def run_until_done(simulation: Simulation, task: asyncio.Task[Any]) -> None:
@@ -63,8 +65,9 @@ def run_until_done(simulation: Simulation, task: asyncio.Task[Any]) -> None:
                 raise Endless(f"{_waiting(task)}, but nothing is left that could happen")
             if now_ns - skipped_at_ns > STRETCH_S_MAX * SECOND_NS:
                 raise _too_busy(simulation, task, f"no time could be skipped for {STRETCH_S_MAX} s")
-            if now_ns - simulation.skipped_ns - waited_ns > BUSY_S_MAX * SECOND_NS:
-                raise _too_busy(simulation, task, f"{BUSY_S_MAX} s were simulated in full")
+            busy_s_max = BUSY_S_MAX * _ABSENCE_FACTOR if waited_ns else BUSY_S_MAX
+            if now_ns - simulation.skipped_ns - waited_ns > busy_s_max * SECOND_NS:
+                raise _too_busy(simulation, task, f"{busy_s_max} s were simulated in full")
         scheduler.run_next()
 
 

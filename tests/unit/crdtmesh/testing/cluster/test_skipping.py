@@ -72,7 +72,7 @@ def test_due_work_runs_while_a_voter_is_absent(state, fault, absent):
     run()
 
 
-@pytest.mark.parametrize(("minutes", "is_too_long"), [(30, False), (120, True)])
+@pytest.mark.parametrize(("minutes", "is_too_long"), [(30, False), (60, False), (120, True)])
 def test_waits_for_an_absent_voter_do_not_count_toward_the_limit_of_a_run(minutes, is_too_long, monkeypatch):
     monkeypatch.setattr(skipping, "BUSY_S_MAX", 170)
     system, ran = System("clock"), []
@@ -89,7 +89,7 @@ def test_waits_for_an_absent_voter_do_not_count_toward_the_limit_of_a_run(minute
         await cluster.advance(minutes * 60 + 30)
 
     if is_too_long:
-        with pytest.raises(testing.Counterexample, match="170 s were simulated in full"):
+        with pytest.raises(testing.Counterexample, match="340 s were simulated in full"):
             run()
     else:
         run()
