@@ -7,7 +7,7 @@ import (
 )
 
 // Version is the version of this SDK. It works with nodes of version 0.2.0 and later.
-const Version = "1.0.0"
+const Version = "2.0.0"
 
 const nodeVersionMin = "0.2.0"
 

@@ -1,5 +1,5 @@
 /** The version of this SDK. It works with nodes of version 0.2.0 and later. */
-export const VERSION = '1.0.0'
+export const VERSION = '2.0.0'
 
 export const NODE_VERSION_MIN = '0.2.0'
 
