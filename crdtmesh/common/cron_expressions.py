@@ -1,7 +1,7 @@
 """Rewrites a cron expression as people write it into the dialect of Debian's cron, which `cronsim` reads.
 
-The result is what a node stores, so older nodes can read it too. An expression that is already in that dialect stays
-unchanged, because a schedule is identified by its text.
+The result is what a node stores. An expression that is already in that dialect stays unchanged, because
+a schedule is identified by its text.
 """
 
 import re

@@ -52,7 +52,7 @@ def policies_text(policies: Mapping[str, RetryPolicy]) -> str:
 
 
 def retrying_unreachable(policies: Mapping[str, RetryPolicy]) -> list[str]:
-    """Returns the actions with `retries_unreachable`. They travel apart, because older nodes refuse a longer policy."""
+    """Returns the actions with `retries_unreachable`, which travel apart from their policies."""
     return sorted(action for action, policy in policies.items() if policy.retries_unreachable)
 
 

@@ -64,7 +64,7 @@ class Granted:
         gossip: HOST:PORT of a member to contact.
         local_host: the new machine's address in this exchange.
         inviter: name of the node that responded, from its certificate.
-        revocations: the revocation list; empty if the inviter runs version 0.2.0.
+        revocations: the revocation list.
     """
 
     certificate: bytes

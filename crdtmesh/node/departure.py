@@ -133,7 +133,7 @@ async def handed_over(lacking: Lacking, peers: Collection[str], *, linked: Linke
     """Waits until a peer has all events of this node, for as long as there is progress. Returns True if one has them.
 
     Containers without volumes are replaced one after the other, each as soon as the previous one runs. With a large
-    state, the new nodes hold only parts of it when the last old node is stopped.
+    state, the new nodes hold only parts of it when the last replaced node is stopped.
 
     Args:
         lacking: asks the peers how many events each of them lacks. Peers that don't respond are left out.

@@ -209,8 +209,7 @@ replication.identity_doubled
 replication.event_forged replication.audit_mismatch
     A peer has different content for the same replication event, or different bytes after the same events. Nothing is
     removed: each node restores what it lost from the other.
-  > Report it with the output of `crdtmesh state explain KEY --peer NODE`. If one of the nodes runs an earlier version,
-    upgrade it, because it cannot restore what it lost.
+  > Report it with the output of `crdtmesh state explain KEY --peer NODE`.
 
 replication.entry_restored
     Data was missing on this node although no update had removed it. It was restored from a peer.
@@ -250,8 +249,8 @@ rights.stranded rights.not_handed_on
     The node stopped with [rights of bounded counters](reference/types/counter_bounded.md) that no peer accepted.
   > Start the node again, so that it reclaims the rights. If it is gone permanently, run `crdtmesh state reclaim`.
 
-rights.claimed_elsewhere rights.not_requested
-    The node could not obtain the rights of an earlier run or of a peer.
+rights.claimed_elsewhere
+    The node could not obtain the rights of an earlier run.
   > Nothing, if the counter has enough rights on other nodes.
 
 # Actors and their hosts
@@ -306,7 +305,7 @@ actor.nested_event_write
 
 actor.topic_moved
     A release has moved a topic, but some waiting messages stay with the old method, `action`. The topic now has several
-    methods, or the messages name their method, or version 0.9.0 has stored them.
+    methods, or the messages name their method or were stored without their topic.
   > Check the actor's state. Let the old method handle that topic's messages until its backlog is empty.
 
 actor.level_unknown
@@ -319,7 +318,7 @@ actor.turn_held
 
 actor.submission_skipped
     A retry of a stateless actor submitted a job again. The job runs under its first id, so a new id names no job.
-  > Upgrade all nodes and the SDK to 1.0.0, or pass the same `job_id=` in each attempt. If you already do, nothing.
+  > Pass the same `job_id=` in each attempt. If you already do, nothing.
 
 actor.shared_event_ids
     Two projections get the same `ctx.operation_id` for an event, so an external service may drop one's requests.
@@ -429,10 +428,6 @@ host.away host.not_restored
 host.refused
     The node rejects these actor definitions.
   > See `reason`.
-
-host.not_concurrent
-    The node is older than 0.6.0, so a concurrent actor takes one call at a time.
-  > Upgrade the node.
 
 host.notice
     The node sent a message for the operator of this host.

@@ -1,6 +1,6 @@
 """A node's small auxiliary files: its earlier runs, its peers, and the actors that were registered by HTTP.
 
-With a plain SQLite store they are files in the data directory, where earlier versions look for them. With a database or
+With a plain SQLite store they are files in the data directory. With a database or
 with encryption they are rows of the store, so that the directory may be empty and holds no plaintext.
 """
 

@@ -166,8 +166,7 @@ class Exchange:
             self._event_writer.add_to_relay(system.name, push.sections, len(frame.message), source)
         if not fresh or (system.name == MESH_SYSTEM and self._skips_early_demotion(source, fresh)):
             return
-        may_be_early = self._systems.is_compacting and push_order.has_gap(fresh)
-        if may_be_early and self._skips_early(source, system, push.clock, fresh):
+        if push_order.has_gap(fresh) and self._skips_early(source, system, push.clock, fresh):
             return
         recent.remember(frame.message, push.sections)
         self._event_writer.log_push(frame.message, system.name, [event for _, event in fresh])

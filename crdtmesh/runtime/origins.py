@@ -1,14 +1,12 @@
 """What a call is. On the wire this is spread over marker keys and flags, which only `origin_of` interprets."""
 
 import enum
-from collections.abc import Mapping
 from typing import Final
 
 from crdtmesh.common.call_metadata import (
     CONSUMER_METADATA,
     JOB_METADATA,
     RECEIPT_METADATA,
-    ROUTED_METADATA,
     WAITING_METADATA,
 )
 from crdtmesh.common.levels import OPERATION_METADATA, ROUTE_ID_PREFIX, TASK_ROUTE_ID_PREFIX
@@ -54,16 +52,6 @@ def route_id_source(operation_id: str) -> IdSource:
         if operation_id.startswith(prefix):
             return source
     return IdSource.NESTED
-
-
-def without_route_id(metadata: Mapping[str, str]) -> Mapping[str, str]:
-    """Returns the metadata of a client's call or of an effect, without an operation id that was copied from a route.
-
-    Routes had no id in version 0.4.0, so its hosts pass this one on to all their calls without meaning to.
-    """
-    if not metadata.get(OPERATION_METADATA, "").startswith(ROUTE_ID_PREFIX):
-        return metadata
-    return {key: text for key, text in metadata.items() if key not in (OPERATION_METADATA, ROUTED_METADATA)}
 
 
 def origin_of(extra: CallExtra) -> Origin:

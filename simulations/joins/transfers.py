@@ -1,6 +1,6 @@
 """A mesh with old orders and slow links, and the checker of the nodes that join it.
 
-While a node lacks the orders of a linked peer, it is neither ready nor a new voter. While the old nodes are a majority,
+While a node lacks the orders of a linked peer, it is neither ready nor a new voter. While the founders are a majority,
 every call succeeds. In the end, all nodes are ready, vote and run actors, although the calls never stop writing.
 """
 
@@ -61,7 +61,7 @@ class SlowJoin:
         self._tallies: dict[str, int] = {}
 
     def begin(self, *old: str) -> None:
-        """Starts the old nodes, gives them the orders, and slows down the links."""
+        """Starts the founders, gives them the orders, and slows down the links."""
         self._old = old
         self.start(*old)
         self.run.advance(5)

@@ -275,7 +275,7 @@ async def _wait_for_node(address: str, timeout_s: float, *, is_told: bool) -> No
         CallError: no node answers in time, or it refuses this client.
     """
     from crdtmesh.sdk.errors import NotConnected, NotTrusted
-    from crdtmesh.sdk.transport.connect_failures import UnresolvedName
+    from crdtmesh.sdk.transport.connect_failures import NodeTooOld, UnresolvedName
     from crdtmesh.sdk.transport.connection import open_channel
 
     loop = asyncio.get_running_loop()
@@ -285,7 +285,7 @@ async def _wait_for_node(address: str, timeout_s: float, *, is_told: bool) -> No
         left_s = max(round(timeout_s - (tried_at - began_at), 2), min(timeout_s, ATTEMPT_S_MIN))
         try:
             channel = await open_channel(address, timeout_s=left_s)
-        except NotTrusted:
+        except (NodeTooOld, NotTrusted):
             raise
         except NotConnected as error:
             now = loop.time()

@@ -30,7 +30,7 @@ conflicting definition of an actor and only stop once this node is ready.
 """
 
 _UNREGISTERED: Final = "it has not registered its actors"
-_COMMAND_UNREGISTERED: Final = f"{_UNREGISTERED}; it must connect to CRDTMESH_ENDPOINT, with an SDK from version 0.8.0"
+_COMMAND_UNREGISTERED: Final = f"{_UNREGISTERED}; it must connect to CRDTMESH_ENDPOINT"
 
 Host = TypeVar("Host", bound=HostProcess)
 

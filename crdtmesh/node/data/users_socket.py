@@ -3,7 +3,7 @@
 A user keeps a connection to `run/users.sock` in the data directory for as long as it uses the node. The kernel closes
 the connection however a process ends, so a crashed user needs no cleanup. The node first writes one line of JSON:
 
-    {"protocol": 1, "version": "0.2.0", "pid": 4711, "folder": "/srv/shop", "settings": {"cluster": "crdtmesh", ...}}
+    {"protocol": 1, "version": "2.0.0", "pid": 4711, "folder": "/srv/shop", "settings": {"cluster": "crdtmesh", ...}}
 
 A node that is shutting down closes the connection without that line. The user then retries until the node is gone.
 

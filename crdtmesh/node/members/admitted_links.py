@@ -26,9 +26,9 @@ from crdtmesh.replication.ended_runs.succession import Succession
 
 _LOG: Final = logging.getLogger(__name__)
 
-# The capabilities of a node with and without a ledger. Version 0.3.0 sends neither.
+# The capabilities of a node with and without a ledger.
 _LEDGER: Final = "ledger"
-_NO_LEDGER: Final = "no-ledger"
+_NO_LEDGER: Final = "no-ledger"  # previous release: it checks only the peers that send one of the two
 
 _OLD_SIDE: Final = "The old side is {names}: stop all of its nodes, back them up, and then start them with empty stores"
 _UNDECIDED: Final = (
@@ -39,7 +39,7 @@ _LOSSES: Final = (
     "Updates that emptying would lose: about {ours} on this node's side{examples}; on the other side, {theirs} when "
     "the sides met"
 )
-_UPGRADE: Final = "Upgrade those nodes to see which side to empty"
+_UNCOMPARED: Final = "The sides are still being compared, so ask again to see which side to empty"
 
 
 class AdmittedLinks:
@@ -86,10 +86,9 @@ class AdmittedLinks:
 
     def meets(self, peer: str, capabilities: Sequence[str]) -> str:
         """Records whether the link needs a check, and returns the inner greeter's objection."""
-        both = [self._own(), *{_LEDGER, _NO_LEDGER}.intersection(capabilities)]
         self._needs_check.discard(peer)
         objection = self._inner.meets(peer, capabilities)
-        if not objection and len(both) > 1 and _LEDGER in both:
+        if not objection and _LEDGER in (self._own(), *capabilities):
             self._needs_check.add(peer)
         return objection
 
@@ -143,7 +142,7 @@ class AdmittedLinks:
     def _advice(self) -> str:
         summaries = [check.summary for check in self._held.values() if check.summary is not None]
         if not summaries:
-            return _UPGRADE
+            return _UNCOMPARED
         old = self.nodes_to_empty()
         lost = losses(self._succession.systems, summaries[-1])
         examples = ", ".join(f"{key_text(each.key)} of {each.system!r}" for each in lost.examples)

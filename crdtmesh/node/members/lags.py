@@ -4,7 +4,7 @@
     at a peer   north: 10, south: 7        it lacks 2, since this node first had more than 10 from north
 
 Peers are polled with a gossip query, and only while `status` or the metrics are read, or while a stopping node waits
-for a peer to catch up. Nodes of older releases do not respond, so their lag is unknown.
+for a peer to catch up.
 
 The last response of a dead peer may be much older than the last contact with it. It may have received every event that
 this node had at that contact, so its reported lag is a lower bound:

@@ -3,8 +3,8 @@
 A node of a mesh with bounded counters lists the runs of its disk in a replicated map, and marks the other disks of its
 name as replaced. A restore counts as a replacement, because the restored disk does not know the latest runs.
 
-A run on no list may be from version 0.3.0, or its counters may have arrived before its list. It is known to have ended
-only if every member is running and has listed its runs.
+A run may be on no list, because its counters have arrived first (or stored data: 0.3.0 listed none). It is known to
+have ended only if every member is running and has listed its runs.
 """
 
 from __future__ import annotations

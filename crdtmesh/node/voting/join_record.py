@@ -1,7 +1,9 @@
 """What a joining node must still know after a restart, when its store is no longer empty.
 
 The file exists from the first hello of a member until the node has its data and has registered as a voter. The stores
-of founders and of releases before 0.8.0 have none. Version 0.8.0 only checks whether it exists, and writes `1`.
+of founders have none.
+
+stored data: 0.8.0 wrote `1` into the file, and earlier releases wrote no file.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
 """The record in which a state's entry stores the expiry time that its template's ttl has set.
 
-It differs from an explicit expiry time, because a later release may shorten or remove it. Version 0.5.0 ignores it, so
-that version never ends an instance whose time it cannot renew.
+It differs from an explicit expiry time, because a later release may shorten or remove it.
 """
 
 from typing import Any, Final, NamedTuple

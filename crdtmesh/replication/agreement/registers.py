@@ -25,7 +25,7 @@ from crdtmesh.replication.agreement.lifetime import Lifetime, lifetime_of
 REGISTER_TYPE: Final = "LWWRegister"
 
 # Names of the tags (metadata) that the runtime adds to a state. They are stored among an actor's own tags but hidden
-# from it. Older nodes preserve unknown tags.
+# from it.
 STAMPS_TAG: Final = "crdtmesh.stamps"
 UNTIL_TAG: Final = "crdtmesh.until"
 OPERATIONS_TAG: Final = "crdtmesh.operations"
@@ -40,10 +40,7 @@ OWN_TAGS: Final = frozenset(
 )
 
 LIFETIME_TAG: Final = ROWS_TAG
-"""Holds an instance's `Lifetime`. Only a projection has rows, and it has no ttl.
-
-Version 0.5.0 would show a new tag to the actor and write it back without renewing it. It hides this tag, and drops it.
-"""
+"""Holds an instance's `Lifetime`. Only a projection has rows, and it has no ttl, so the two share a tag."""
 
 STAMP_BYTES: Final = BALLOT_BYTES + 8
 

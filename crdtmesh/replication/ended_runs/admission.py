@@ -12,7 +12,7 @@ conflict the link is admitted. Otherwise it stays idle, and the node with the ol
 which of its events the peer has (`Query`, `Progress`), so that it can list the rest. If it has other links, the mesh is
 split, and each side's `Summary` says which side to empty (`sides`).
 
-A node forwards state between its links, so an empty or equally old node could join two disks that conflict. It
+A node forwards state between its links, so an empty or equally stale node could join two disks that conflict. It
 therefore keeps the records that an admitted peer has shown (`Ledger.announced`), and shows them to further peers as its
 own. Its earlier links were not checked against these records, so they are closed, and checked when they open again.
 """

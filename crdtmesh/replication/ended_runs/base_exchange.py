@@ -71,9 +71,8 @@ class BaseExchange:
 
     def peer_up(self, peer: str) -> None:
         """Exchanges checksums with a newly linked peer."""
-        if self._systems.is_compacting:
-            self._report([peer], wants_reply=True)
-            self.schedule(CHECK_NS)
+        self._report([peer], wants_reply=True)
+        self.schedule(CHECK_NS)
 
     def peer_down(self, peer: str) -> None:
         """Forgets what a peer has reported."""
@@ -86,7 +85,7 @@ class BaseExchange:
     def check(self) -> None:
         """Repeats lost reports, and adds a step to one system if this node is responsible for that."""
         kernel = self._kernel
-        if not self._systems.is_compacting or kernel.read_only_reason is not None:
+        if kernel.read_only_reason is not None:
             return
         peers = kernel.outbox.peers
         if peers:

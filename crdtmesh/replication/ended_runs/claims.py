@@ -19,7 +19,7 @@ CONFIRMATIONS_KEY: Final = EntryKey(MESH_SYSTEM, "ended-runs\x1fconfirmations", 
 """Maps a member's name to the concatenated digests of the claims that it has confirmed."""
 
 LAGGING: Final = bytes(REPLICA_ID_BYTES)
-"""Stands among the settled runs of a claim whose heir keeps the lag. Version 0.3.0 takes it for an ordinary run."""
+"""Stands among the settled runs of a claim whose heir keeps the lag."""
 
 _DIGEST_BYTES: Final = 8
 

@@ -33,7 +33,7 @@ _ByWriter = Mapping[tuple[str, int, bytes], int]
 
 
 class Summary(NamedTuple):
-    """What a node sends about its side after a conflict. Version 0.4.0 ignores it."""
+    """What a node sends about its side after a conflict."""
 
     has_overrun: bool
     members: tuple[str, ...]

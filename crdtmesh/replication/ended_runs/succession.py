@@ -134,17 +134,15 @@ class Succession:
         self._inputs = None
         self._pause_ns = _CHECK_NS_MIN
         self._permit()
-        if self.systems.is_compacting:
-            self._kernel.timers.arm_by((Timer.SUCCESSION, None), self._kernel.now_ns)
+        self._kernel.timers.arm_by((Timer.SUCCESSION, None), self._kernel.now_ns)
 
     def leave(self) -> None:
         """Offers this run and its predecessors to the remaining members. It must not update counters afterwards."""
         self._has_left = True
         self.stop_folding()
         own = records.read_claims(self.systems).get(self.systems.clock.replica_id) or self._empty_claim()
-        if self.systems.is_compacting:
-            self._write(CLAIMS_KEY, [records.writing(own._replace(digest=b""))])
-            self.flush()  # the heir's folds conflict with those of a copy of this disk, as this node's would
+        self._write(CLAIMS_KEY, [records.writing(own._replace(digest=b""))])
+        self.flush()  # the heir's folds conflict with those of a copy of this disk, as this node's would
 
     def flush(self) -> None:
         """Records in the ledger that the open commit has a fold."""
@@ -231,7 +229,7 @@ class Succession:
     def check(self) -> None:
         """Updates this node's claim and confirmations if their inputs have changed."""
         kernel = self._kernel
-        if not self.systems.is_compacting or self._has_left or kernel.read_only_reason is not None:
+        if self._has_left or kernel.read_only_reason is not None:
             return
         if not self.ledger.refresh(_PAGES_PER_CHECK_MAX):
             kernel.timers.arm_by((Timer.SUCCESSION, None), kernel.now_ns + _CHECK_NS_MIN)
@@ -350,7 +348,7 @@ class Succession:
     def _seal_unlagged(
         self, ended: Collection[Claim], claims: Mapping[bytes, Claim], confirmations: _Confirmations
     ) -> None:
-        """Seals the runs that version 0.3.0 may have folded, which knows neither the lag nor the ledger."""
+        """Seals the runs of claims without a lag (stored data: 0.3.0 may have folded them without a ledger)."""
         for claim in ended:
             if LAGGING not in claim.settled:
                 folded = (*claim.settled, *claim.recent) if self._was_confirmed(claim, confirmations) else claim.settled
@@ -409,7 +407,7 @@ class Succession:
     def _has_seals(self, claim: Claim, claims: Mapping[bytes, Claim]) -> bool:
         """Returns whether this node has the seals of the runs that a claim's heir may fold."""
         if LAGGING not in claim.settled:
-            return True  # version 0.3.0 seals nothing
+            return True  # stored data: 0.3.0 sealed nothing
         foldable = records.uncontested(claim, claims).intersection(claim.settled)
         return all(run in self.ledger.seals for run in foldable if run != LAGGING)
 

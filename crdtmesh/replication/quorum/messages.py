@@ -21,8 +21,7 @@
 
 The requester chooses the request numbers. They start at a random value in each process, so that a response to a request
 from before a restart is ignored. Except in some TELLs, a number also contains the configuration id, a hash of the
-requester's voter list (`quorum.voter_registrations`). A voter with a different list defers its response. Nodes of
-commit a01a7e5 neither set nor read the configuration id.
+requester's voter list (`quorum.voter_registrations`). A voter with a different list defers its response.
 
 If a TELL has a configuration id, a voter also sends its promises (INHERIT), and TOLD says whether it counts toward
 quorum. A new node that has never counted toward quorum sends only TOLD.
@@ -61,9 +60,8 @@ PROMISES_PER_MESSAGE_MAX: Final = 24_576
 # promises.
 _RESPONSE_MESSAGES_MAX: Final = SYSTEMS_KNOWN_MAX + PROMISES_MAX // PROMISES_PER_MESSAGE_MAX + 1
 
-# TOLD packs that count and a `VoterStatus` into one integer. Older nodes read only counts below `_SHORT_COUNTS`, which
-# leaves no room for emptied systems. A larger count is multiplied by `_LARGE_COUNT_FACTOR`, so that older nodes reject
-# the message instead of misreading it.
+# TOLD packs that count and a `VoterStatus` into one integer. The short format holds counts below `_SHORT_COUNTS`, which
+# leaves no room for emptied systems. A larger count is multiplied by `_LARGE_COUNT_FACTOR`.
 _SHORT_COUNTS: Final = SYSTEMS_MAX + PROMISES_MAX // PROMISES_PER_MESSAGE_MAX + 2
 _LARGE_COUNT_FACTOR: Final = 1 << 16
 
@@ -75,8 +73,7 @@ CLAIMS_MAX: Final = 65_536
 def request_number(configuration_id: int, counter: int, *, has_no_ballot: bool = False) -> int:
     """Returns a request number made of the voter list's hash (`configuration_id`) and the low bits of a counter.
 
-    `has_no_ballot` asks a voter to refuse the request if it has promised any ballot for the entry. The flag is part of
-    the number so that older voters, which do not know it, still respond.
+    `has_no_ballot` asks a voter to refuse the request if it has promised any ballot for the entry.
     """
     return (
         _HAS_CONFIGURATION_ID
@@ -307,7 +304,7 @@ def _read_prepare(reader: Reader) -> Read:
 
 
 def write_told(writer: Writer, told: Told) -> None:
-    """Writes the last message of a catch-up response. The status is packed into the count, so older nodes parse it."""
+    """Writes the last message of a catch-up response. The status is packed into the count."""
     writer.integer(told.number)
     if told.marks < _SHORT_COUNTS:
         writer.integer(told.marks + told.status * _SHORT_COUNTS)

@@ -21,8 +21,8 @@ class RequestSender:
     def confirm(self, peer: str, batch: Batch, *, is_refused: bool = False) -> None:
         """Asks a voter to confirm the events of a batch.
 
-        Writes under ballots are sent as ACCEPT. Other writes are sent as CONFIRM, which older voters understand too. A
-        voter may refuse a CONFIRM if it has promised a ballot for one of the entries. With `is_refused` the batch is
+        Writes under ballots are sent as ACCEPT. Other writes are sent as CONFIRM.
+        A voter may refuse a CONFIRM if it has promised a ballot for one of the entries. With `is_refused` the batch is
         then sent as ACCEPT, whose response names these entries. An ACCEPT may leave before the local commit.
         """
         batch.asked[peer] = None

@@ -86,7 +86,7 @@ class Tokens:
         shard = None if held is None else held.find(number)
         if held is None or shard is None:
             return self._written(system, number, CausalContext(ReplicaTable()))
-        base = held.bases.shared if held.table.names_bases and shard.applied.base is not None else ROOT
+        base = held.bases.shared if shard.applied.base is not None else ROOT
         revision, made_base, token = self._made.get((system, number), (-1, ROOT, b""))
         if revision != shard.revision or made_base != base:
             token = self._written(system, number, shard.applied, base)

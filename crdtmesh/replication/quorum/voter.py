@@ -5,7 +5,7 @@ queued if its events have not arrived, if this node does not count toward quorum
 different voter list. The removal of a voter also waits until this node has all events of the requester. Queued requests
 are checked again when more events are applied or the voter list changes.
 
-Nodes of commit a01a7e5 send no hash of their voter list. They get a response only while they are on this node's voter
+A request whose number has no hash of a voter list gets a response only while its sender is on this node's voter
 list. Without that rule a write could be lost:
 
     n0 to n2 vote. n2 is removed, then n1. n2 has not learned of this and writes. n1 confirms: two of three.
@@ -133,7 +133,7 @@ class Voter:
         self._configuration_id = None
 
     def _drop_superseded(self, peer: str, request: quorum_wire.Request) -> None:
-        """Drops a peer's queued requests under older voter lists, once the peer is seen to use this node's list.
+        """Drops a peer's queued requests under earlier voter lists, once the peer is seen to use this node's list.
 
         The peer has repeated them under the current list. They would never be answered, and would fill its queue.
         """

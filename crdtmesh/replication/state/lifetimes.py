@@ -58,7 +58,8 @@ class Lifetimes:
     Attributes:
         ttls: the ttl of each template that has a host on a live node, or 0 if it has none. The key is that of the
             template's own state. See `declare`.
-        is_supported: returns whether every member renews lifetimes. The runtime sets it; until then nothing expires.
+        is_supported: returns whether the stored lifetimes can be trusted; until then nothing expires. The runtime sets
+            it, because it first lifts those that an earlier release has not renewed.
         restart_listeners: called with each expired entry that is emptied for a write. They must not change the replica.
     """
 

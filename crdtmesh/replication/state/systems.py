@@ -82,6 +82,7 @@ class System:
     ) -> None:
         self.name: Final = checked_system(name)
         self.table: Final = ReplicaTable(REPLICA_CAPACITY_MAX)
+        self.table.names_bases = True
         self.predecessors: Predecessors | None = None
         self.bases: Final = BaseTree(self.table, shards)
         self._clock = clock
@@ -121,11 +122,10 @@ class System:
         """Returns the shard of a key, and creates it if necessary."""
         return self.shard(shard_number(key, len(self._shards)))
 
-    def configure(self, runs: Predecessors, *, is_compacting: bool) -> None:
-        """Sets whether encoded contexts name their bases, and whether counters fold the totals of these runs."""
-        self.table.names_bases = is_compacting
+    def configure(self, runs: Predecessors) -> None:
+        """Sets the runs whose totals the counters fold."""
         replicas = frozenset([replica for run in runs.ids if (replica := self.table.find(run)) is not None])
-        self.predecessors = runs._replace(replicas=replicas) if is_compacting and self.name != MESH_SYSTEM else None
+        self.predecessors = runs._replace(replicas=replicas) if self.name != MESH_SYSTEM else None
         for shard in self:
             shard.predecessors = self.predecessors
 
@@ -158,7 +158,6 @@ class Systems:
     Attributes:
         shards: the number of shards per system.
         clock: the replica's hybrid clock; `renew` replaces it.
-        is_compacting: whether all members support shared bases and folded counters (`ended_runs`).
         foldable: the ended runs that `permit_folding` has named.
         document_bytes_max: the size limit of a Yjs document.
         recent: the in-memory change history of all entries.
@@ -171,7 +170,6 @@ class Systems:
         self.document_bytes_max: Final = options.document_bytes_max
         self._keeps_deleted = options.keeps_deleted
         self.clock = clock
-        self.is_compacting = False
         self.foldable = Predecessors(frozenset(), frozenset(), frozenset(), lambda: None)
         self.recent: Final = RecentChanges()
         self.decoded: Final = DecodedEntries(options.decoded_entries_max)
@@ -198,20 +196,12 @@ class Systems:
         """Returns the systems, ordered by name."""
         return [self._systems[name] for name in self.names]
 
-    def set_compacting(self, *, is_on: bool) -> None:
-        """Sets `is_compacting`, and with it whether encoded contexts name their bases."""
-        self.is_compacting = is_on
-        for system in self._systems.values():
-            system.configure(self.foldable, is_compacting=is_on)
-        for shard in self:
-            shard.revision += 1
-
     def permit_folding(self, runs: frozenset[bytes], recent: frozenset[bytes], on_fold: Callable[[], None]) -> None:
         """Names the ended runs whose totals local updates of counters fold; see `Predecessors`."""
         if runs != self.foldable.ids or recent != self.foldable.recent:
             self.foldable = Predecessors(runs, frozenset(), recent, on_fold)
             for system in self._systems.values():
-                system.configure(self.foldable, is_compacting=self.is_compacting)
+                system.configure(self.foldable)
 
     def summary(self) -> list[SystemSummary]:
         """Returns size statistics for each system."""
@@ -359,7 +349,7 @@ class Systems:
         """
         if system.name not in self._systems:
             self.require_slot(system.name)
-            system.configure(self.foldable, is_compacting=self.is_compacting)
+            system.configure(self.foldable)
             self._systems[system.name] = system
 
     def require_slot(self, system: str) -> None:

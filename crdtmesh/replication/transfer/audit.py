@@ -10,9 +10,6 @@ should never happen. If it does, it is counted and reported, and each side recov
                                                  ◄──    AUDIT  without the bucket hash, if only that hash differs
     OFFER  asks for an offer in return           ──►
                                                  ◄──    OFFER  after the transfer from A is applied
-
-B does not offer first, because A may run an earlier release that would drop the parts that B has lost. Such a node
-treats B's response as a failed audit of its own, and therefore also sends an offer.
 """
 
 import hashlib
@@ -157,7 +154,7 @@ class Auditor:
         """Returns the current warnings for the operator."""
         found = [
             f"{peer!r} and this node differ in shard {number} of {system!r:.64}, though both have applied the same "
-            "updates: the lost data is restored unless the node that lost it runs an earlier version; then upgrade it"
+            "updates: each node restores what it has lost; report it with the output of crdtmesh state explain"
             for peer, system, number in self._unequal
         ]
         return found[:1] + ([self._restored] if self._restored else [])

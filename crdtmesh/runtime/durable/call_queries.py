@@ -1,14 +1,11 @@
-"""The `LIST_CALLS` request for one page of a list, and its responses.
-
-A node up to 0.9.0 takes the query for the id of no event, and responds with its first rows, whatever the filter.
-"""
+"""The `LIST_CALLS` request for one page of a list, and its responses."""
 
 from collections.abc import Mapping
 from typing import Any, Final
 
 from crdtmesh.crdts.core import values
 from crdtmesh.crdts.errors import CrdtError
-from crdtmesh.runtime.durable.call_list import REPORTED_ROWS_MAX, LocalCallReport, Selection, read_report
+from crdtmesh.runtime.durable.call_list import LocalCallReport, Selection, read_report
 from crdtmesh.runtime.durable.call_positions import parse_token
 from crdtmesh.runtime.registry.pauses import Selector
 from crdtmesh.runtime.routing.peer_requests import Response
@@ -38,15 +35,12 @@ def parse_query(payload: bytes) -> tuple[Selection, int] | None:
 
 
 def merge_reports(own: LocalCallReport, responses: Mapping[str, Response]) -> tuple[LocalCallReport, list[str]]:
-    """Returns the report of all nodes, and the peers whose rows may be missing: silent ones, and old ones with many."""
+    """Returns the report of all nodes, and the peers that have not responded."""
     merged = own
-    incomplete = []
-    for peer in sorted(responses):
-        if responses[peer].failure is not None:
-            incomplete.append(peer)
-            continue
-        theirs = read_report(responses[peer].payload)
-        if theirs.omitted is None and len(theirs.rows) >= REPORTED_ROWS_MAX:
-            incomplete.append(peer)
-        merged = merged.merged(theirs)
-    return merged, incomplete
+    silent = []
+    for peer, response in sorted(responses.items()):
+        if response.failure is None:
+            merged = merged.merged(read_report(response.payload))
+        else:
+            silent.append(peer)
+    return merged, silent

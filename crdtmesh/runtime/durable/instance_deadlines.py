@@ -4,7 +4,7 @@
     MVRegister   a deadline: [the ttl while undated, else 0; the earliest end in Unix milliseconds; the state's type]
                  or a tombstone: [when the instance was deleted, in Unix milliseconds]
 
-Versions before 0.8.0 take a tombstone for an empty entry. `instance_expiry` has the rules for both values.
+`instance_expiry` has the rules for both values.
 """
 
 from contextlib import suppress

@@ -1,7 +1,8 @@
 """Warns of projections whose events have the same operation ids.
 
-An id names the source, the handler's track and the projection's pass. Passes that began before version 0.8.0 may have
-the same name, and must keep it (`history.generations`).
+An id names the source, the handler's track and the projection's pass.
+
+stored data: passes that began before 0.8.0 may have the same name, and must keep it (`history.generations`).
 """
 
 from collections.abc import Sequence

@@ -29,7 +29,7 @@ def unused_twins(replica: Replica, definition: ActorDefinition, stored: Sequence
             for follow in definition.follows
             if follow.source == first.follow.source and definition.handler(follow.action).events == first.events
         ]
-        if len(declared) > 1 or first in found or second in found:  # 0.2.0 stored no marker for a declared pair
+        if len(declared) > 1 or first in found or second in found:  # stored data: 0.2.0 marked no declared pair
             continue
         offsets = StoredOffsets(replica, definition.address)
         unused = [track for track in (first, second) if not offsets.is_used(track.follow, track.follow.track)]

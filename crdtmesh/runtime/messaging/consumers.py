@@ -3,8 +3,7 @@
 A consumer group is a subscribing action of an actor, with all hosts of that actor. The hosts share the messages if the
 actor is named and stateless, and the action is not `in_order`. The node that delivers the group's messages then sends
 each message to one host, on any reachable node. The call names the node and the host. Each node announces its consumers
-as part of its *offer*, the description of an actor that it hosts. Older nodes announce no consumers, and so get no such
-calls.
+as part of its *offer*, the description of an actor that it hosts.
 
 Messages are assigned round-robin. A consumer is skipped while its *window*, the limit on its unacknowledged messages,
 is full. It is also skipped if it has held messages for `STALLED_NS` without responding, and for `STALLED_NS` after a

@@ -4,9 +4,8 @@ All pauses are in one add-wins set. They need no majority and no clock: a resume
 seen, so a pause wins over a concurrent resume. A resume leaves a record, because time limits restart with it.
 
 An element is `[system, actor, action, at_ms, is_paused]`, and holds everything that has this name or this template.
-Version 0.5.0 reads only these. A sixth field, the template, makes it the pause of one instance. The pause of a declared
-actor is stored in both formats, with an empty sixth field: older nodes obey the first element and can remove
-it, and the second one exempts namesakes for as long as the first exists.
+A sixth field, the template, makes it the pause of one instance. The pause of a declared actor is stored in both
+formats, with an empty sixth field. The second element exempts namesakes for as long as the first exists.
 """
 
 from typing import Any, Final, NamedTuple
@@ -106,7 +105,7 @@ class Pauses:
                         exemptions.append(_Record(at_ms, Selector(system, actor, action, is_declared=True), is_paused))
                     else:
                         records.add(_Record(at_ms, Selector(system, actor, action, parent), is_paused))
-        self._orphans = []  # exemptions whose pause an older node has removed; the next resume removes them
+        self._orphans = []  # stored data: exemptions whose pause 0.5.0 has removed; the next resume removes them
         for exemption in exemptions:
             short = exemption._replace(selector=exemption.selector.names)
             if short in records:

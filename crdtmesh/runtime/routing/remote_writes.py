@@ -32,7 +32,7 @@ class RemoteWriteAdvice:
         extra = turn.extra
         if extra is None or not extra.work.owner or (nested := turn.nested) is None:
             return type_url
-        # Version 0.6.0 and stateless actors set no mark, but an action that returns nothing is no read.
+        # Stateless actors set no mark, but an action that returns nothing is no read.
         if extra.caller is not None and (nested.is_command or type_url.startswith(WRITTEN)):
             self._report(declared_as(extra.caller), turn)
         return type_url.removeprefix(WRITTEN)

@@ -3,15 +3,13 @@
 Such an id is also in its ordinary window (`state_lineage`), from which time or other calls may remove it. Its *hold*
 names the work, the *owner*, and counts only for calls of that work, so a later task may reuse an operation id.
 
-The holds precede the other ids, in items of the same size. Their times are in the past, so version 0.5.0 takes them for
-expired ids, and drops them all with its next write:
+The holds precede the other ids, in items of the same size. Their times are in the past:
 
     header    since (4 bytes), "<held:" or, once a hold was displaced, "<lost:", number of holds (2)
     a hold    time (4), owner (8), zeros (4), hash of the id (8)
 
 The holds of jobs' nested calls come first, and get only the room that other work leaves. A *divider* follows them: a
-pseudo-hold with the time of the latest of them that was displaced. Version 0.6.0 drops it as a hold of ended work, and
-then treats all holds alike.
+pseudo-hold with the time of the latest of them that was displaced.
 """
 
 from collections import Counter
@@ -86,7 +84,7 @@ class HeldIds(NamedTuple):
     Attributes:
         since_s: no hold of unfinished work is missing that was made after this Unix second, except those of jobs.
         holds: the encoded holds of jobs, the divider, and the other holds, oldest first.
-        has_displaced: `since_s` is the time of a displaced hold, and not that of the last route of version 0.5.0.
+        has_displaced: `since_s` is the time of a displaced hold, and not that of the last route without a hold.
     """
 
     since_s: int
@@ -200,5 +198,5 @@ def _second_of(holds: bytes) -> int:
 
 
 def _encoded_time(second: int) -> bytes:
-    # Rounded down, because the remainder names an id's source, and version 0.5.0 keeps the expired ids of jobs.
+    # Rounded down, because the remainder names an id's source.
     return (second - second % SOURCE_MODULUS).to_bytes(_TIME_BYTES, "big")

@@ -90,7 +90,7 @@ def version_of(ballot: Ballot, number: int) -> int:
 def ballot_in(store: RegisterStore) -> Ballot:
     """Returns the ballot of a register's current value. The next ballot must be higher.
 
-    Nodes of an earlier release (commit afffa618) derive a value's version from the clock, not from the ballot. The
+    stored data: the first builds of 0.1.0 derived a value's version from the clock, not from the ballot. The
     ballot that such a version implies may be higher than the stored ballot, so the higher of the two is returned.
     """
     kept = current_state(store)

@@ -14,11 +14,11 @@ been removed. `durable.site_calls` is the side of the sending mesh, the *site*, 
 4. A call is refused if rule 3 forbids it, or if its site has too many receipts. The refusal has the mark and some of
    the receipts. The site catches up, and confirms those whose calls it has removed, which repairs lost confirmations.
 
-Receipts are stored in a tag of plain text, which earlier versions take for an ordinary tag. Each site has a line:
+Receipts are stored in a tag of plain text. Each site has a line:
 
     SITE GENERATION MARK RECEIPT RECEIPT ...
 
-A receipt is listed twice if its turn had a pipe or forward. Version 0.4.0 reads that, and drops both copies together.
+A receipt is listed twice if its turn had a pipe or forward.
 """
 
 import re

@@ -72,7 +72,7 @@ _OPERATION_BYTES: Final = 12
 _SOURCES: Final = bytes(byte % SOURCE_MODULUS for byte in range(256))
 
 # Precedes the ids of tasks' routes, which stay after their expiry for as long as a task may repeat its route
-# (`turns.pending_routes`). To an older node the divider is an expired id.
+# (`turns.pending_routes`). The divider has the form of an expired id.
 _ROUTES_DIVIDER: Final = bytes(_SECOND_BYTES) + b"<routes>"
 
 NO_STAMP: Final = b""
@@ -129,11 +129,11 @@ class Lineage(NamedTuple):
         """The number of the value's write under its ballot."""
         return int.from_bytes(self.stamps[BALLOT_BYTES:_STAMP_BYTES], "big")
 
-    def written(self, new: bytes, *, wall_ms: int | None = None) -> "Lineage":
+    def written(self, new: bytes, *, wall_ms: int = 0) -> "Lineage":
         """Returns a copy that records one more write of the state. `new` is that write's stamp: its ballot and number.
 
         Under the same ballot, `new` replaces the first stamp. Under a new ballot, it is put in front of the others.
-        With `wall_ms`, all recently replaced ballots stay listed. Without it, only `_STAMPS_MIN` ballots do.
+        The ballots that were replaced shortly before the newest one, or before `wall_ms` if that is later, stay listed.
         """
         is_same = self.stamps[:BALLOT_BYTES] == new[:BALLOT_BYTES]
         stamps = new + (self.stamps[_STAMP_BYTES:] if is_same else self.stamps)
@@ -244,7 +244,7 @@ class Lineage(NamedTuple):
         """Returns a copy that holds an id for its owner, if it has one, and lacks some holds whose work has ended."""
         held, rest = split_held(self.operations)
         if held is None and owner:
-            # Version 0.5.0 may have applied routes without a hold, or dropped their holds.
+            # stored data: 0.5.0 may have applied routes without a hold, or dropped their holds.
             latest = rest.partition(_ROUTES_DIVIDER)[2][-_OPERATION_BYTES:][:_SECOND_BYTES]
             held = HeldIds(max(0, int.from_bytes(latest, "big") - OPERATION_ID_MS // 1_000))
         if held is None or not (owner or held.holds):
@@ -301,10 +301,8 @@ NO_LINEAGE: Final = Lineage()
 """The empty metadata of a value that was written without a ballot, or not by an actor."""
 
 
-def _stamps_to_keep(stamps: bytes, wall_ms: int | None) -> int:
+def _stamps_to_keep(stamps: bytes, wall_ms: int) -> int:
     """Returns how many of the latest stamps a preempted writer may still need."""
-    if wall_ms is None:
-        return _STAMPS_MIN
     since_ms = max(wall_ms, ballot_of(stamps).counter) - _RECENT_MS
     count = min(len(stamps) // _STAMP_BYTES, _STAMPS_MAX)
     while count > _STAMPS_MIN:

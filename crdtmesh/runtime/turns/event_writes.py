@@ -27,7 +27,7 @@ def marked(extra: CallExtra, waiting: Turn) -> CallExtra:
 
 
 def _mark_of(turn: Turn) -> str:
-    # An older node passes the mark on to effects, where it must not apply.
+    # The mark counts only for a nested call or its route, and not for an effect that was given a copy of it.
     if PROJECTION_METADATA not in turn.metadata or (turn.nested or nested_route(turn)) is None:
         return ""
     return turn.metadata[PROJECTION_METADATA][:_MARK_CHARS_MAX]

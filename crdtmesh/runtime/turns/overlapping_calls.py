@@ -61,7 +61,7 @@ def is_reentrant(kernel: Kernel, activation: Activation, turn: Turn) -> bool:
 def with_waiting_actors(kernel: Kernel, extra: CallExtra | None) -> CallExtra | None:
     """Returns the optional fields of a call for a peer, with a tag for each concurrent actor that waits for it here.
 
-    The peer cannot look up this node's turns. Hosts and older nodes pass the tags on with the chain of waiting turns.
+    The peer cannot look up this node's turns. Hosts pass the tags on with the chain of waiting turns.
     """
     if extra is None or WAITING_METADATA not in extra.metadata:
         return extra

@@ -1,7 +1,7 @@
 """Keeps the calls that a watch makes after its first result from creating the watched instance again.
 
 If the instance is missing, they run on its initial state, and their changes are discarded. They are marked by a value
-of `QUERY_METADATA`, so older nodes see an ordinary query. The value names the instance, because a route inherits it.
+of `QUERY_METADATA`. The value names the instance, because a route inherits it.
 """
 
 from crdtmesh.common.call_metadata import QUERY_METADATA

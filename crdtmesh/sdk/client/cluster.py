@@ -191,8 +191,7 @@ class StandingStatus:
     """How good a node's copy of the data is, and what the node still lacks.
 
     Attributes:
-        name: `current`, `expecting`, `behind`, `lagging`, `offline`, `empty` or `incomplete`. Nodes up to 0.9.0 report
-            none.
+        name: `current`, `expecting`, `behind`, `lagging`, `offline`, `empty` or `incomplete`.
         sources: the peers that have yet to list or to send what the node has missed.
         missing_events: the most replication events that it lacks of one source.
         lacks_directory: whether they may concern instances, subscriptions, timers, pauses or jobs.

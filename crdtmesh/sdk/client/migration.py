@@ -91,7 +91,7 @@ class Migration:
     def _check(self, actor: actors_pb2.ActorInfo) -> None:
         subject, declared = f"{self._system}/{actor.id.name}", declared_actor(actor).format
         if declared is None or not all(map(parse_format, actor.state_formats)):
-            raise MigrationRefused(f"{subject}: a migration needs version 0.4.0 of all nodes and of the hosts' SDK")
+            raise MigrationRefused(f"{subject}: a host has not declared the format of its state")
         if formats_differ(list(actor.state_formats)):
             raise MigrationRefused(
                 f"the hosts of {subject} differ in the format of its state; finish the deployment on "

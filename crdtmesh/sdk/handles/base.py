@@ -102,12 +102,11 @@ class Handle(OfBoth[Mode], Generic[Mode, Value]):
         return await self._requests.delete(self._write_level)
 
     async def _lookup(self, key: str) -> Any:
-        """Returns the value of a map or a document without its other keys, which an older node does send."""
+        """Returns the value of a map or a document without its other keys."""
         if not isinstance(key, str):
             raise invalid_operation(f"expected text as a key, got {key!r:.64}")
         entry = await self._requests.get(self._read_level, (key,))
-        found: Any = {} if entry is None else entry.value
-        return self._value({key: found[key]} if key in found else None)
+        return self._value(None if entry is None else entry.value or None)
 
     async def _do(self, name: str, *arguments: Any, operation_id: str) -> Value:
         # The types are part of the comparison, because True, 1 and 1.0 are equal.

@@ -15,9 +15,13 @@ class UnresolvedName(NotConnected):
     """The system can't resolve the host name. It is retried, because a name may exist only while its machine is on."""
 
 
+class NodeTooOld(NotConnected):
+    """The node's version is older than this SDK supports."""
+
+
 def is_final(error: CallError) -> bool:
     """Whether a retry with the same client would fail in the same way, unless a person intervenes."""
-    return isinstance(error, ClientUnusable | Forbidden | NotTrusted)
+    return isinstance(error, ClientUnusable | Forbidden | NodeTooOld | NotTrusted)
 
 
 class ConnectFailures:
@@ -56,7 +60,7 @@ class ConnectFailures:
         rejection: CallError
         if forbidden := [each for each in self._errors.values() if isinstance(each, Forbidden)]:
             rejection = Forbidden(str(forbidden[-1]), outcome="not_applied")
-        elif self._is_untrusted and not self._was_connected:
+        elif self._are_all(NodeTooOld) or (self._are_all(NotTrusted) and not self._was_connected):
             rejection = self.error("")
         else:
             return None
@@ -70,11 +74,11 @@ class ConnectFailures:
         *others, last = self._errors.values()
         # Rejections are always named, because they need a fix even if the last address is only down.
         message = "; ".join(dict.fromkeys(map(str, [*filter(is_final, others), last])))
-        if self._is_untrusted:
-            return NotTrusted(message, outcome="not_applied")
+        for final in (NodeTooOld, NotTrusted):
+            if self._are_all(final):
+                return final(message, outcome="not_applied")
         hint = "" if isinstance(last, UnresolvedName) else self._hint
         return NotConnected(message + hint, outcome="not_applied")
 
-    @property
-    def _is_untrusted(self) -> bool:
-        return sum(isinstance(each, NotTrusted) for each in self._errors.values()) == self._count
+    def _are_all(self, kind: type[CallError]) -> bool:
+        return sum(isinstance(each, kind) for each in self._errors.values()) == self._count

@@ -63,14 +63,12 @@ function Changes({ call, node, poll }) {
 
 /** Yields all calls that match the filters, also beyond the rows that are shown. */
 async function* allCalls(node, filters) {
-  // A node up to 0.9.0 returns no token, and uses the offset instead.
-  for (let offset = 0, token = "", hasMore = true; hasMore; ) {
-    const page = await ask(listPath(node, { ...filters, offset, page_token: token }));
+  let token = "";
+  do {
+    const page = await ask(listPath(node, { ...filters, page_token: token }));
     yield* page.calls;
-    offset += page.calls.length;
-    token = page.next_page_token ?? "";
-    hasMore = "next_page_token" in page ? token !== "" : page.calls.length > 0 && offset < page.count;
-  }
+    token = page.next_page_token;
+  } while (token);
 }
 
 async function deadLetterIds(node, filters, text) {

@@ -93,10 +93,10 @@ function lagOf(member, status) {
 
 const COLUMNS = ["role", "gossip address", "version", "certificate expires", "replication lag", "send queue"];
 
-function Row({ member, state, status, hasVersions }) {
+function Row({ member, state, status }) {
   const isOwn = member.name === status.name;
   const peer = status.peers.find((each) => each.name === member.name);
-  const version = isOwn ? status.version : member.version || (hasVersions && member.start_id && "before 0.3.0");
+  const version = isOwn ? status.version : member.version;
   const cells = [
     status.majority.voters.includes(member.name) ? "voter" : "non-voter",
     member.address ?? "–",
@@ -120,10 +120,9 @@ export function Members({ status, members }) {
   const forgotten = status.majority.voters.filter((name) => !members.some((member) => member.name === name));
   const rows = [...members, ...forgotten.map((name) => ({ name, state: "unreachable" }))].map((member) => ({ member, state: withStanding(stateOf(member), member.name === status.name && status.standing) }));
   rows.sort((one, other) => TONES.indexOf(one.state.tone) - TONES.indexOf(other.state.tone) || byName(one.member.name, other.member.name));
-  const hasVersions = members.some((member) => member.version); // an older node reports none
   const [count, draw] = useState(FIRST_ROWS);
   useEffect(() => void (count < rows.length && (globalThis.requestIdleCallback ?? setTimeout)(() => draw(Infinity))), [count < rows.length]);
   return html`<section class="card members" aria-label="Members" tabindex="0"><table>
     <thead><tr><th>member</th><th>state</th>${COLUMNS.map((title) => html`<th>${title}</th>`)}</tr></thead>
-    <tbody>${rows.slice(0, count).map((row) => html`<${Row} key=${row.member.name} ...${row} status=${status} hasVersions=${hasVersions} />`)}</tbody></table></section>`;
+    <tbody>${rows.slice(0, count).map((row) => html`<${Row} key=${row.member.name} ...${row} status=${status} />`)}</tbody></table></section>`;
 }

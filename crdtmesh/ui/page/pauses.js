@@ -12,9 +12,9 @@ export function usePausing(node) {
   const [problems, report] = useState("");
   const change = async (verb, { system, actor, action, parent }) => {
     try {
-      const { unreached, older, warnings } = await ask(`kept-calls/${verb}?node=${encodeURIComponent(node)}`, { system, actor, action, parent });
+      const { unreached, warnings } = await ask(`kept-calls/${verb}?node=${encodeURIComponent(node)}`, { system, actor, action, parent });
       const named = (title, nodes) => (nodes.length ? [`${title}: ${nodes.join(", ")}`] : []);
-      report([...named("Not reached", unreached), ...named("Too old to obey", older), ...warnings].join("; "));
+      report([...named("Not reached", unreached), ...warnings].join("; "));
     } catch (error) {
       report(error.message);
     }

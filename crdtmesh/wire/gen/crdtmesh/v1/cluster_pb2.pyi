@@ -332,18 +332,16 @@ class RevokeRequest(_message.Message):
     def __init__(self, records: _Optional[str] = ..., gossip_key: _Optional[bytes] = ...) -> None: ...
 
 class RevokeResponse(_message.Message):
-    __slots__ = ("records", "lacks_key", "unconfirmed", "unable", "older")
+    __slots__ = ("records", "lacks_key", "unconfirmed", "unable")
     RECORDS_FIELD_NUMBER: _ClassVar[int]
     LACKS_KEY_FIELD_NUMBER: _ClassVar[int]
     UNCONFIRMED_FIELD_NUMBER: _ClassVar[int]
     UNABLE_FIELD_NUMBER: _ClassVar[int]
-    OLDER_FIELD_NUMBER: _ClassVar[int]
     records: str
     lacks_key: bool
     unconfirmed: _containers.RepeatedScalarFieldContainer[str]
     unable: _containers.RepeatedScalarFieldContainer[str]
-    older: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, records: _Optional[str] = ..., lacks_key: _Optional[bool] = ..., unconfirmed: _Optional[_Iterable[str]] = ..., unable: _Optional[_Iterable[str]] = ..., older: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, records: _Optional[str] = ..., lacks_key: _Optional[bool] = ..., unconfirmed: _Optional[_Iterable[str]] = ..., unable: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class LeaveRequest(_message.Message):
     __slots__ = ()

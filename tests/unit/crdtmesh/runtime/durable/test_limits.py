@@ -19,7 +19,7 @@ def store(node, actor, at_ms):
 
 def rows(node, selection, count=10):
     calls = node.runtime._scheduler.list
-    return calls.rows(count, calls.local_report(), selection)
+    return calls.rows(count, calls.selected_report(selection, selection.offset + count), selection)
 
 
 def test_due_time_beyond_the_limit_is_refused_and_a_stored_one_is_listed() -> None:
