@@ -18,6 +18,7 @@ kubernetes() {
 }
 
 stage "system packages" scripts/system_packages.sh "$PYTHON"
+stage "old versions" "$PYTHON" scripts/check_old_versions.py
 build_go
 background control-plane scripts/kubernetes_programs.sh
 
@@ -35,7 +36,7 @@ stage "e2e" e2e -m "not long" tests/together tests/e2e "${QUICK_E2E[@]/#/--ignor
 # These tests give a host process only 5 s to start, so they must not run beside the browser.
 stage "previous release" "$PYTHON" -m tests.previous --part sdk --changed
 background seeds "${COMPUTING[@]}" -m "slow and not long" "${QUICK_SEEDED[@]}"
-stage "ordinary programs" pytest -n 2 --dist worksteal -m "not long" tests/previous
+stage "ordinary programs" pytest -n 2 --dist worksteal -m "not long" tests/programs
 stage "stores" e2e tests/stores
 stage "previous release, planted check" "$PYTHON" -m tests.previous --planted
 beside web env PYTHON="$(realpath -s "$PYTHON")" tests/page/run.sh

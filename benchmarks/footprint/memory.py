@@ -4,10 +4,10 @@
 |---|---|
 | `departed_clients` | Twelve clients that each read 5,000 keys leave at most 5 MB. |
 | `written_keys` | 50,000 registers of 22 bytes add at most 45 MB. |
-| `hot_keys` | Increments of 20,000 keys in turn have at least 0.85 times the rate of version 0.5.0. |
+| `hot_keys` | Increments of 20,000 keys in turn have at least 0.95 times the rate of the previous release. |
 | `finished_jobs` | 100,000 finished jobs (`--jobs`) add at most 2 s of CPU time to a start. |
 
-`hot_keys` takes that version from the git history, and runs both nodes without compiled cores.
+`hot_keys` takes that release from the git history, and runs both nodes without compiled cores.
 """
 
 from __future__ import annotations
@@ -31,8 +31,7 @@ from benchmarks.processes import ROOT, Children, Server
 from benchmarks.shared_actors import SYSTEM_NAME
 from crdtmesh.sdk import Client
 
-_RELEASE: Final = "f1ac072e"
-"""Version 0.5.0, which kept every key parsed and decoded."""
+_RELEASE: Final = "f85e8003"
 
 _IN_FLIGHT: Final = 128
 _HOT_KEYS: Final = 20_000

@@ -31,7 +31,7 @@ from gossip.outputs import SendDatagram
 from gossip.packets import PacketLayers
 from gossip.security import Keyring
 from gossip.swim import Swim
-from tests.unit.crdtmesh.replication.mesh import LIST, Mesh, add, remove, with_all_features
+from tests.unit.crdtmesh.replication.mesh import LIST, Mesh, add, after_load, remove
 
 ROOT = Path(__file__).parents[2]
 SECOND = 1_000_000_000
@@ -228,7 +228,7 @@ def test_actor_names_touch_no_file_and_are_returned_unchanged(tmp_path: Path) ->
     def opened() -> tuple[Replica, SqliteStore]:
         store = SqliteStore(SqliteOptions(directory=folder, node="n", cluster="c"), lambda seq, error: None)
         store.open()
-        replica = with_all_features(
+        replica = after_load(
             Replica(
                 ReplicationOptions(), node="n", replica_id=secrets.token_bytes(16), rng=Random(1), now_ns=0, wall_ms=1
             )

@@ -1,7 +1,7 @@
 """Three nodes keep answering while 100,000 instances get their cron schedules, and at their first occurrence.
 
-Version 0.7.0 could not store the schedules of single-writer instances, so an upgrade creates them all. Waits and stalls
-are judged in CPU time. `make e2e` runs it, on Linux. `SCHEDULED_INSTANCES` sets another number of instances.
+A release that adds a timer to a template creates them all. Waits and stalls are judged in CPU time. `make e2e` runs it,
+on Linux. `SCHEDULED_INSTANCES` sets another number of instances.
 """
 
 import asyncio
@@ -24,11 +24,10 @@ from crdtmesh.wire.gen.crdtmesh.v1.kept_calls_pb2 import ListKeptCallsRequest
 from tests.e2e.cli import eventually
 from tests.e2e.conftest import hosted, linked
 from tests.e2e.shop import are_the_voters
-from tests.interop.released import unpack
+from tests.interop.released import PREVIOUS, unpack
 
 TEST_TIMEOUT_S = 3_600.0
 
-RELEASE_0_7 = "c086c4d5"
 NAMES = [f"s{number}" for number in range(int(os.environ.get("SCHEDULED_INSTANCES", "100000")))]
 STALL_CPU_S_MAX = 1.0
 WAIT_CPU_S_MAX = 5.0  # half of a client's default timeout
@@ -54,10 +53,7 @@ class Subscription:
 
 
 class UpgradedNode(LocalNode):
-    """A node that starts as version 0.7.0, and gets its host with the upgrade.
-
-    With a host, 0.7.0 would retry all refused schedules every five seconds, and the test would measure that load.
-    """
+    """A node that starts as the previous release, and gets its host with the upgrade."""
 
     async def upgrade(self):
         await self.stop()
@@ -129,7 +125,7 @@ async def await_schedules(node):
 
 
 async def start_old_cluster(nodes):
-    older = unpack(nodes.folder / "release", RELEASE_0_7)
+    older = unpack(nodes.folder / "release", PREVIOUS)
     cluster = nodes.started
     for name in "abc":
         cluster.append(UpgradedNode(name, nodes.folder, cluster=nodes.cluster, environment=older, start_timeout_s=120))

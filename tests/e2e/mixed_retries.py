@@ -8,6 +8,7 @@ from collections import Counter
 
 from crdtmesh.sdk import Client
 from crdtmesh.trial.local_node import LocalNode
+from crdtmesh.version import __version__
 from crdtmesh.wire.gen.crdtmesh.v1.cluster_pb2 import StatusRequest
 from tests.e2e.cli import eventually
 from tests.e2e.conftest import hosted, linked
@@ -92,7 +93,7 @@ async def test_requested_work_runs_once_across_an_upgrade_and_a_rollback(nodes):
         await node.start()
         async with Client(node.grpc) as client:
             status = await client.unary("Cluster.Status", StatusRequest(), None)
-        assert (release is current) == status.knows_init_effects, "the node runs the wrong release"
+        assert (release is current) == (status.version == __version__), "the node runs the wrong release"
         await place_orders(cluster, orders)
     (folder / "gate").touch()
 

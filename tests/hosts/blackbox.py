@@ -18,9 +18,8 @@ from crdtmesh.sdk.transport.refs import ActorRef
 from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS
 from simulations.blackbox.clients import Invocation
 from simulations.blackbox.promises import ALL, PROMISES, Clients, broken, chosen
-from simulations.blackbox.record import Kind, Record, Request
+from simulations.blackbox.record import Record, Request
 from simulations.blackbox.workload import BlackBox
-from simulations.clients.history import Outcome
 from simulations.runs.plan import BlackBoxPlan
 from tests.hosts.actors import system
 from tests.interop.released import ROOT, unpack
@@ -28,14 +27,8 @@ from tests.interop.released import ROOT, unpack
 APPLICATION: Final = ("--actors", "tests.hosts.actors:system", "--system", system.name)
 """Arguments of a node that offers the actors."""
 
-
-OPAQUE: Final = frozenset({Kind.ADD, Kind.SHOW, Kind.LATER})
-
 # Mean interval between calls of one kind, across all clients. All kinds together make about 40 calls per second.
 PAUSE_NS_MEAN: Final = 133 * MILLISECOND_NS
-
-NOT_WHILE_UPDATED: Final = ("session_sees_itself", "touched_lives")
-"""Promises that hold once each node is of this version, and that are not tried before."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,32 +48,6 @@ def brief_crowd() -> Crowd:
     """One client of each kind, and none for linearizable registers, because more clients take longer to end."""
     left_out = {Clients.SEATS, Clients.LOCKS}
     return Crowd(",".join(promise.name for promise in PROMISES if promise.clients not in left_out), clients=1)
-
-
-@dataclass(slots=True, kw_only=True)
-class RealRecord(Record):
-    """The call record of a real mesh, which may have started with nodes of the first release.
-
-    Attributes:
-        promised_ns: when the guarantees of opaque state begin, because no node waits for an older voter any more.
-    """
-
-    promised_ns: int = 0
-
-    def is_owed(self, request: Request) -> bool:
-        """Like the base method, but exempts calls to opaque actors that began before `promised_ns`."""
-        is_early = request.kind in OPAQUE and request.began_ns < self.promised_ns
-        return not is_early and Record.is_owed(self, request)
-
-    def early(self) -> tuple[int, int]:
-        """Returns how many acknowledged calls began before `promised_ns`, and how many of them were lost."""
-        calls = [
-            request
-            for request in self.of(Kind.ADD, Kind.LATER)
-            if request.began_ns < self.promised_ns and request.outcome is Outcome.OK
-        ]
-        gone = [call for call in calls if any(call.element not in shown for shown in self.held(call.target).values())]
-        return len(calls), len(gone)
 
 
 def released(folder: Path, commit: str) -> dict[str, str]:
@@ -125,16 +92,11 @@ class Callers:
         nodes: a client for each node.
         seed: determines their requests.
         crowd: the kinds and number of clients.
-        is_update: whether the mesh starts with nodes of the first release.
     """
 
-    def __init__(
-        self, cell: str, nodes: Mapping[str, Client], seed: int, crowd: Crowd, *, is_update: bool = False
-    ) -> None:
-        self.record = RealRecord(nodes=len(nodes))
-        self._promises = tuple(
-            name for name in chosen(crowd.promises) if not is_update or name not in NOT_WHILE_UPDATED
-        )
+    def __init__(self, cell: str, nodes: Mapping[str, Client], seed: int, crowd: Crowd) -> None:
+        self.record = Record(nodes=len(nodes))
+        self._promises = tuple(chosen(crowd.promises))
         plan = BlackBoxPlan(
             promises=self._promises,
             clients=crowd.clients,
@@ -153,10 +115,6 @@ class Callers:
         """Makes calls until `stop`, reads the final states, and returns the broken guarantees."""
         await self._work.work()
         return broken(self.record, self._promises)
-
-    def updated(self) -> None:
-        """Records that the upgrade is complete, so that no node waits for an older voter."""
-        self.record.promised_ns = time.monotonic_ns()
 
     def write(self, path: Path) -> None:
         """Writes one JSON line per call, with wall-clock times that match the logs, to debug a failed cell."""

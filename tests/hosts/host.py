@@ -48,7 +48,7 @@ class Host:
         settings: arguments common to all nodes: the mesh size, and the paths of certificates and keys.
         has_disk: whether it gets a small file system of its own instead of a plain folder.
         bug: the bug to plant in the node, or empty.
-        release: variables that make the node run the first release until it is upgraded. Empty for the current version.
+        release: variables that make the node run the previous release until it is upgraded. Empty for this one.
         start_timeout_s: how long the node may take to become ready.
     """
 

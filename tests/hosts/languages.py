@@ -15,9 +15,8 @@ from pathlib import Path
 from typing import Any, Final
 
 from simulations.blackbox.promises import broken
-from simulations.blackbox.record import Kind, Request
+from simulations.blackbox.record import Kind, Record, Request
 from simulations.clients.history import Outcome
-from tests.hosts.blackbox import RealRecord
 from tests.hosts.host import Host
 from tests.sdks.driver import Program, count
 from tests.sdks.programs import build_go, copy_typescript, install_package
@@ -57,7 +56,7 @@ class Languages:
     """The SDK programs of one cell, and the replies that their clients received."""
 
     def __init__(self, nodes: int) -> None:
-        self.record = RealRecord(nodes=nodes)
+        self.record = Record(nodes=nodes)
         self.hosts: list[Host] = []
         self._programs: list[Program] = []
         self._is_over = asyncio.Event()

@@ -52,7 +52,7 @@ class HostFault:
         sizes: the mesh sizes that it is run with.
         hits_all: whether it hits every host.
         is_rolling: whether it is a rolling restart on a healthy network.
-        is_update: whether that restart upgrades nodes of the first release.
+        is_update: whether that restart upgrades nodes of the previous release.
         has_sdks: whether actors in Go and TypeScript run too.
     """
 
@@ -242,7 +242,7 @@ PROCESSES: Final[dict[str, HostFault]] = {
     ),
     "update": HostFault(
         "update",
-        "as `restart`, from nodes of the first release to nodes of this checkout",
+        "as `restart`, from nodes of the previous release to nodes of this checkout",
         sizes=(3,),
         hits_all=True,
         is_rolling=True,

@@ -18,7 +18,7 @@ from tests.hosts.matrix import Cell
 from tests.hosts.mesh import CALLS, Mesh, logs_of
 from tests.hosts.results import Results, commit
 from tests.hosts.trial import Trial, Verdict
-from tests.interop.released import RELEASE, has_release
+from tests.interop.released import PREVIOUS, has_release
 
 CAPTURE: Final = "capture.pcapng"
 FAILED: Final = "failed-"
@@ -132,7 +132,7 @@ class Runner:
         if cell.host_fault.has_sdks and languages.PROGRAMS not in os.environ:
             return "Go or npm is not installed"
         if cell.host_fault.is_update and not has_release():
-            return "the history doesn't reach back to the first release"
+            return "the history doesn't reach back to the previous release"
         return ""
 
     async def _one(self, cell: Cell) -> None:
@@ -163,7 +163,7 @@ class Runner:
             folder.mkdir(parents=True)
             self._mesh = Mesh(
                 cell.size, folder, means=grounds.means, seed=self._seed, has_disks=kind[1], bug=self._bug,
-                release=RELEASE if fault.is_update else "",
+                release=PREVIOUS if fault.is_update else "",
             )  # fmt: skip
             # After this cell, the nodes run the current version.
             self._mesh_kind = *kind[:2], False

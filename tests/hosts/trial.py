@@ -116,10 +116,8 @@ class Trial:
         before = Counter(await self.mesh.wire.counts())
         deaths_before = await self.mesh.deaths(without=victim)
         clients = Clients(self.cell.name, self.mesh.clients, f"{self.seed}:{self.cell.name}")
-        callers = Callers(
-            self.cell.name, {host.name: host.client_of_crowd for host in self.mesh.hosts}, self.seed, self.crowd,
-            is_update=self.cell.host_fault.is_update,
-        )  # fmt: skip
+        crowd_clients = {host.name: host.client_of_crowd for host in self.mesh.hosts}
+        callers = Callers(self.cell.name, crowd_clients, self.seed, self.crowd)
         callers.record.losses = clients.history.wipes
         self._languages = Languages(self.cell.size) if self.cell.host_fault.has_sdks else None
         clients.start(CLIENTS)
@@ -150,9 +148,6 @@ class Trial:
             broken = await asked
         verdict = await self._verdict(clients, victim, (happened, deaths), agreement)
         verdict = replace(verdict, asked=len(callers.record.requests), broken=(*verdict.broken, *broken, *told))
-        if self.cell.host_fault.is_update:
-            early, gone = callers.record.early()
-            verdict = replace(verdict, befell=f"{verdict.befell}; {gone} of {early} acknowledged before are gone")
         if verdict.broken:
             callers.write(self.mesh.folder / CALLS)
         return verdict
@@ -193,7 +188,7 @@ class Trial:
             self._befell = "SIGKILL, as all others"
             await asyncio.gather(*(self._start(host) for host in self.mesh.hosts))
         elif self.cell.host_fault.is_rolling:
-            await self._roll(clients, callers)
+            await self._roll(clients)
         elif self.cell.process == "pause":
             victim.pause()
             self._befell = f"SIGSTOP for {lasts_s:.0f} s"
@@ -205,7 +200,7 @@ class Trial:
             await victim.break_syncs()
             self._befell = "EIO"
 
-    async def _roll(self, clients: Clients, callers: Callers) -> None:
+    async def _roll(self, clients: Clients) -> None:
         """Restarts or upgrades the nodes one by one, each after the previous node is linked again."""
         fault = self.cell.host_fault
         for host in self.mesh.hosts:
@@ -215,10 +210,8 @@ class Trial:
         self._befell = "restarted, as all others"
         if fault.is_update:
             await self.mesh.outgrow()
-            callers.updated()
-            self._befell = "updated from the first release, as all others"
+            self._befell = "updated from the previous release, as all others"
         if self._languages:
-            self._languages.record.promised_ns = callers.record.promised_ns
             for host in self._languages.hosts:
                 await self._replace(host, clients, host.restart)
         await asyncio.sleep(AFTERWARDS_S)

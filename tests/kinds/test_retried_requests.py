@@ -228,7 +228,7 @@ def test_resumed_job_books_the_return_trip():
 
 
 def test_ids_of_nested_calls_stay():
-    # Would be broken by one canonical form for numbers. A host of 0.9.0 may make the retry, and derives these ids.
+    # Would be broken by one canonical form for numbers. A host of the previous release may make the retry.
     system, _ = shop()
     ids = []
 

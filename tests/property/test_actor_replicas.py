@@ -35,7 +35,7 @@ from crdtmesh.testing.system.channel import Channel
 from crdtmesh.testing.system.kit import _hosting
 from crdtmesh.testing.system.node import Clock, _Hosts
 from crdtmesh.wire import payloads
-from tests.unit.crdtmesh.replication.mesh import with_all_features
+from tests.unit.crdtmesh.replication.mesh import after_load
 from tests.unit.crdtmesh.testing.partitions import mistakes
 
 NAMES = replica_names(3)
@@ -83,7 +83,7 @@ class Node:
         self.clock = Clock(0)
         replica_id = replica_id_of(name)
         options = {"node": name, "replica_id": replica_id, "rng": random.Random(0), "now_ns": 0, "wall_ms": 0}
-        self.replica = with_all_features(Replica(ReplicationOptions(), **options))
+        self.replica = after_load(Replica(ReplicationOptions(), **options))
         self.replica.load(())
         placement = Placement(name, replica_id)
         runtime = Runtime(

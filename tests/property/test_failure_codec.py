@@ -1,14 +1,14 @@
-"""The text of a failure between nodes and in job records: it keeps every field, and is that of version 0.6.0."""
+"""The text of a failure between nodes and in job records: it keeps every field, and its format is fixed."""
 
 import json
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.refusals import INSUFFICIENT_RIGHTS, decoded, encoded, for_caller, within_limits
-from tests.property import marks_of_0_6
 
 SOLD_OUT = json.dumps({"reason": "sold_out", "values": {"left": 3}})
 TOO_LONG = json.dumps({"reason": "sold_out", "values": {"left": "x" * 1_024}})
@@ -41,27 +41,38 @@ def reported(parts, refusals=("", SOLD_OUT, INSUFFICIENT_RIGHTS, TOO_LONG)):
 ANY_FAILURE = reported(PLAIN_PARTS + MARKS, ("", SOLD_OUT, TOO_LONG, "[]", "\x1e")).map(within_limits)
 
 
-def as_text(failure, text):
-    return CallFailure(failure.id, failure.code, failure.outcome, text)
-
-
 @given(ANY_FAILURE, st.sampled_from(["", "actor a ran, and the call that it routed to failed: "]))
 def test_failure_survives_a_round_trip_whatever_its_message(failure, prefix):
     failure = failure._replace(message=prefix + failure.message)
     assert failure == decoded(failure.id, failure.code, failure.outcome, encoded(failure))
 
 
-@given(reported(PLAIN_PARTS))
-def test_text_is_that_of_0_6_if_the_message_has_no_mark(failure):
-    assert marks_of_0_6.text_of(failure) == encoded(within_limits(failure))
+@pytest.mark.parametrize(
+    ("text", "message", "fields"),
+    [
+        ("no", "no", {}),
+        ("no\x1e", "no", {"is_final": True}),
+        ("no\x1d", "no", {"is_unreadable": True}),
+        ("no\x1a", "no", {"is_invalid_argument": True}),
+        ("no\x1e\x1a", "no", {"is_final": True, "is_invalid_argument": True}),
+        (f"no\x1f{SOLD_OUT}", "no", {"refusal": SOLD_OUT}),
+        (f"a\x1fb\x1f{SOLD_OUT}\x1a", "a\x1fb", {"refusal": SOLD_OUT, "is_invalid_argument": True}),
+        ("no\x1f[]", "no\x1f[]", {}),
+        ("no\x1e\x1c", "no\x1e", {}),
+        ("no\x1c\x1c", "no\x1c", {}),
+    ],
+)
+def test_text_in_a_job_record_keeps_its_meaning(text, message, fields):
+    failure = CallFailure(7, ErrorCode.HANDLER_ERROR, Outcome.UNKNOWN, message, **fields)
+    assert failure == decoded(7, failure.code, failure.outcome, text)
+    assert text == encoded(failure)
 
 
-@given(ANY_FAILURE)
-def test_caller_at_a_node_of_0_6_sees_the_same_failure(failure):
-    assert for_caller(failure) == marks_of_0_6.for_caller(as_text(failure, encoded(failure)))
+def test_long_message_is_cut_so_that_its_mark_fits():
+    failure = CallFailure(7, ErrorCode.HANDLER_ERROR, Outcome.UNKNOWN, "x" * 3_000, is_final=True)
+    assert "x" * 1_999 + "\x1e" == encoded(within_limits(failure))
 
 
-@given(texts([*PLAIN_PARTS, *MARKS, INSUFFICIENT_RIGHTS]), st.sampled_from(ErrorCode))
-def test_any_text_is_read_as_0_6_reads_it(text, code):
-    expected = marks_of_0_6.for_caller(CallFailure(7, code, Outcome.UNKNOWN, text))
-    assert expected == for_caller(decoded(7, code, Outcome.UNKNOWN, text))
+def test_caller_sees_a_lack_of_rights_as_an_invalid_operation():
+    stored = decoded(7, ErrorCode.HANDLER_ERROR, Outcome.UNKNOWN, f"no\x1f{INSUFFICIENT_RIGHTS}")
+    assert ErrorCode.INVALID_OPERATION is for_caller(stored).code

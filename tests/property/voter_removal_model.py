@@ -12,11 +12,7 @@ Invariant: if both reach a majority, some node that promised had the value, so t
 A removal collects promises from a majority and catches up with a majority. Each voter then catches up with the removing
 node and records the target. The list changes once a majority has done so.
 
-Voters of commit a01a7e5 (`older`) have no ballots, and respond regardless of the list. With such a voter, the rival is
-a read that starts after the value is acknowledged and must return it. The older voter is upgraded at some point.
-Only a peer of version 0.2.0 links to such a voter, so these scenarios model that peer.
-
-The model does not cover forced removals, or removals by older nodes, which need no quorum.
+The model does not cover forced removals.
 """
 
 import argparse
@@ -30,9 +26,6 @@ RULES: Final = {
     "finish": "who finds a removal written down takes that node off first",
     "values": "whoever writes a removal down has all that a majority of the list had",
     "promises": "and has promised all that these had promised",
-    "older": "while another voter knows no ballots nobody is taken off without them, but one of two that leaves",
-    "waits": "nor with them",
-    "strangers": "a voter answers a node that knows no lists only if that node is on its own",
 }
 """What can be left out, to see what goes wrong then."""
 
@@ -40,7 +33,7 @@ RULES: Final = {
 class Scenario(NamedTuple):
     """The number of voters, the removals that each node performs in order, the writer, and the higher-ballot rival.
 
-    One more node may join meanwhile, and one voter may run the older version.
+    One more node may join meanwhile.
     """
 
     voters: int
@@ -48,7 +41,6 @@ class Scenario(NamedTuple):
     writer: int = 0
     rival: int = 1
     is_joined: bool = False
-    older: int = -1
 
 
 SCENARIOS: Final = {
@@ -59,12 +51,6 @@ SCENARIOS: Final = {
     "two of three take each other off": Scenario(3, ((1, (2,)), (2, (1,))), writer=0, rival=2),
     "one of two leaves while another node joins": Scenario(2, ((1, (1,)),), writer=1, rival=2, is_joined=True),
     "one of three leaves while another node joins": Scenario(3, ((2, (2,)),), writer=2, rival=3, is_joined=True),
-    "an older one of three is taken off, then another": Scenario(3, ((0, (2, 1)),), writer=2, rival=0, older=2),
-    "two of three leave an older one": Scenario(3, ((0, (0,)), (1, (1,))), writer=0, rival=2, older=2),
-    "one of two leaves an older one while another node joins": Scenario(
-        2, ((0, (0,)),), writer=0, rival=2, is_joined=True, older=1
-    ),
-    "two of five are taken off beside an older one": Scenario(5, ((0, (1, 2)),), writer=4, rival=0, older=4),
 }
 
 SHOWN_BY: Final = {
@@ -72,13 +58,8 @@ SHOWN_BY: Final = {
     "finish": "two of three leave",
     "values": "two of three are taken off, and the third takes over",
     "promises": "two of three are taken off by the third",
-    "older": "two of three leave an older one",
-    "waits": "two of five are taken off beside an older one",
-    "strangers": "an older one of three is taken off, then another",
 }
 """The scenario that goes wrong without each rule."""
-
-WHOLE_MAX: Final = 3  # with more voters, there are too many states to search
 
 OFF: Final = 1 << 5  # the lowest of the bits that mark removed voters
 
@@ -122,7 +103,6 @@ class State(NamedTuple):
         confirmed: the nodes that confirmed the value under the writer's current list, or `NOBODY` after a majority.
         promised: the same for the rival.
         is_seen: whether a node that promised had the value.
-        older: the nodes that run the older version.
     """
 
     lists: tuple[int, ...]
@@ -135,7 +115,6 @@ class State(NamedTuple):
     promised: int = 0
     is_seen: bool = False
     new: int = 0
-    older: int = 0
 
 
 Step = tuple[str, int, State]
@@ -181,7 +160,6 @@ class Model:
             ((0, NOBODY),) * count,
             removals,
             new=int(self.scenario.is_joined),
-            older=0 if self.scenario.older < 0 else 1 << self.scenario.older,
         )
 
     def steps(self, state: State) -> Iterator[Step]:
@@ -192,8 +170,6 @@ class Model:
                     yield "n{} learns another list", number, self.learn(state, number, voters | other)
         if state.new:
             yield from self.join(state)
-        if state.older:
-            yield "n{} is upgraded", self.scenario.older, self.upgrade(state)
         if state.confirmed != NOBODY:
             yield from self.confirm(state)
         if state.promised != NOBODY:
@@ -204,40 +180,19 @@ class Model:
             elif removal.stage == APPLY:
                 yield self.take_off(state, index, removal.target)
             elif removal.stage != DONE:
-                yield from self.ask(state, index) if not state.older else self.ask_older(state, index)
+                yield from self.ask(state, index)
 
     def take_off(self, state: State, index: int, target: int) -> Step:
         """The removing node removes the target from its list."""
         place = self.scenario.removals[index][0]
         return f"n{{}} takes n{target} off", place, self.learn(state, place, state.lists[place] | OFF << target)
 
-    def ask_older(self, state: State, index: int) -> Iterator[Step]:
-        """Yields the steps of a removal while a node without ballots is in the mesh."""
-        place, targets = self.scenario.removals[index]
-        voters = live(state.lists[place])
-        target = next(target for target in targets if voters >> target & 1)
-        if not voters & state.older & ~(1 << target) or self.without == "waits":
-            yield from self.ask(state, index)
-        elif self.without == "older" or (voters.bit_count() == 2 and target == place):
-            yield self.take_off(state, index, target)
-
-    def upgrade(self, state: State) -> State:
-        """The older node restarts with the new version. It keeps its disk and loses its pending requests."""
-        confirmed, promised, is_seen = state.confirmed, state.promised, state.is_seen
-        if self.scenario.older == self.scenario.writer and confirmed != NOBODY:
-            confirmed = 0
-        if self.scenario.older == self.scenario.rival and promised != NOBODY:
-            promised, is_seen = 0, False
-        return state._replace(confirmed=confirmed, promised=promised, is_seen=is_seen, older=0)
-
     def learn(self, state: State, number: int, voters: int) -> State:
         """A node adopts a list, and discards the responses that it collected under the previous list."""
-        lists, value, rival, ballots, written, removals, confirmed, promised, is_seen, new, older = state
+        lists, value, rival, ballots, written, removals, confirmed, promised, is_seen, new = state
         if new and number == len(lists) - 1:
             new = 1
-        if older >> number & 1:  # an older node keeps its responses, and applies its new list to them
-            confirmed, promised = reached(confirmed, live(voters)), reached(promised, live(voters))
-        elif number == self.scenario.writer and confirmed != NOBODY:
+        if number == self.scenario.writer and confirmed != NOBODY:
             confirmed = 0
         elif number == self.scenario.rival and promised != NOBODY:
             promised, is_seen = 0, False
@@ -250,7 +205,7 @@ class Model:
                 again = Removal(PREPARE, removal.ballot + len(removals)) if is_open else Removal(DONE, 0)
                 removals = put(removals, index, again)
         lists = put(lists, number, voters)
-        return State(lists, value, rival, ballots, written, removals, confirmed, promised, is_seen, new, older)
+        return State(lists, value, rival, ballots, written, removals, confirmed, promised, is_seen, new)
 
     def join(self, state: State) -> Iterator[Step]:
         """The joining node registers, and counts toward quorum once it has caught up with enough peers."""
@@ -268,20 +223,13 @@ class Model:
             yield f"n{{}} has what n{other} had", number, state._replace(value=value, rival=rival, new=new)
 
     def voters_of(self, state: State, place: int, answers: int) -> list[int]:
-        """Returns the voters that may respond to this node: those with the same list, starting with the node itself.
-
-        Older nodes neither send nor check the list.
-        """
+        """Returns the voters that may respond to this node: those with the same list, starting with the node itself."""
         voters = live(state.lists[place])
         counting = voters & ~answers & (~0 if not state.new else (1 << len(state.lists) - 1) - 1)
         if counting >> place & 1:
             return [place]
         numbers = [number for number in range(len(state.lists)) if counting >> number & 1]
-        if state.older >> place & 1:
-            return [
-                number for number in numbers if self.without == "strangers" or live(state.lists[number]) >> place & 1
-            ]
-        return [number for number in numbers if live(state.lists[number]) == voters or state.older >> number & 1]
+        return [number for number in numbers if live(state.lists[number]) == voters]
 
     def confirm(self, state: State) -> Iterator[Step]:
         """A voter confirms the value, unless it has promised a higher ballot."""
@@ -294,16 +242,14 @@ class Model:
             yield "n{} confirms the value", number, state._replace(value=state.value | seat, confirmed=confirmed)
 
     def promise(self, state: State) -> Iterator[Step]:
-        """A voter promises the rival's ballot unless it has promised a higher one, or responds to a read."""
-        rival, is_read = self.scenario.rival, self.scenario.older >= 0
-        if is_read and state.confirmed != NOBODY:
-            return
+        """A voter promises the rival's ballot unless it has promised a higher one."""
+        rival = self.scenario.rival
         for number in self.voters_of(state, rival, state.promised):
             seat = 1 << number
             promised = reached(state.promised | seat, live(state.lists[rival]))
             is_seen = state.is_seen or bool(state.value & seat)
-            after = state._replace(rival=state.rival | seat * (not is_read), promised=promised, is_seen=is_seen)
-            yield "n{} tells what it has" if is_read else "n{} promises the rival's ballot", number, after
+            after = state._replace(rival=state.rival | seat, promised=promised, is_seen=is_seen)
+            yield "n{} promises the rival's ballot", number, after
 
     def ask(self, state: State, index: int) -> Iterator[Step]:
         """A removal receives one more response, and advances once it has a majority."""
@@ -311,7 +257,7 @@ class Model:
         place = self.scenario.removals[index][0]
         ballot = removal.ballot
         for number in self.voters_of(state, place, removal.answers):
-            if state.ballots[number] > ballot or state.older >> number & 1:
+            if state.ballots[number] > ballot:
                 continue
             after, found = state, removal.found
             if removal.stage == PREPARE:
@@ -392,50 +338,12 @@ def search(scenario: Scenario, without: str = "") -> tuple[int, list[str]]:
     return len(came), []
 
 
-WITHOUT_WAITING: Final = """\
-    n4 confirms the value
-    n1 confirms the value
-    n0 promises ballot 1, for removals, to n0
-    n1 promises ballot 1, for removals, to n0
-    n2 promises ballot 1, for removals, to n0
-    n0 has what these had: (0, 2, 3)
-    n0 writes down the removal of n1
-    n1 writes down the removal of n1
-    n2 writes down the removal of n1
-    n0 takes n1 off
-    n2 learns another list
-    n3 learns another list
-    n0 promises ballot 2, for removals, to n0
-    n2 promises ballot 2, for removals, to n0
-    n3 promises ballot 2, for removals, to n0
-    n0 has what these had: (0, 2, 3)
-    n2 confirms the value
-    n0 writes down the removal of n2
-    n2 writes down the removal of n2
-    n3 writes down the removal of n2
-    n0 takes n2 off
-    n3 learns another list
-    n0 tells what it has
-    n3 tells what it has"""
-"""What goes wrong without the rule `waits`; it takes half a minute to find."""
-
-
-def goes_wrong(scenario: Scenario, without: str, history: str) -> bool:
-    """Returns whether a history is possible without a rule, and ends with two majorities that do not intersect."""
-    model = Model(scenario, without)
-    state = model.start()
-    for line in history.splitlines():
-        state = next(after for text, number, after in model.steps(state) if text.format(number) == line.strip())
-    return state.confirmed == state.promised == NOBODY and not state.is_seen
-
-
 def main() -> int:
     """Runs the model check, prints the result, and returns the exit status."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--without", choices=RULES, default="", help="leave this rule out")
     without = parser.parse_args().without
-    whole = [name for name, scenario in SCENARIOS.items() if scenario.voters <= WHOLE_MAX]
-    for name in [SHOWN_BY[without]] if without else whole:
+    for name in [SHOWN_BY[without]] if without else SCENARIOS:
         states, history = search(SCENARIOS[name], without)
         print(f"{name}: {states} states", *history, sep="\n    ", flush=True)
         if history:

@@ -60,7 +60,7 @@ def _adapt_voters_max() -> None:
     """Shortens the wait for an unreachable voter, and plants the bug that the environment names."""
     if chooser := sys.modules.get("crdtmesh.node.voting.chooser"):  # the previous release has none
         platform = importlib.import_module("crdtmesh.node.machine").Platform
-        for owner in (chooser.Chooser, platform):  # from 0.8.0, a node passes its platform's value
+        for owner in (chooser.Chooser, platform):  # a node passes its platform's value
             owner.__init__.__kwdefaults__["replace_after_s"] = REPLACE_AFTER_S
         # The planted bugs import modules that the previous release lacks.
         if "crdtmesh.runtime.durable.open_work" in sys.modules and (bug := os.environ.get(PLANTED)):

@@ -1,6 +1,7 @@
-"""Lists the public Python names with their signatures. `python -m tests.unit.public_api` updates the committed list."""
+"""Lists the Python names that the manual shows, with signatures. `python -m tests.unit.public_api` updates the list."""
 
 import enum
+import functools
 import importlib
 import inspect
 import re
@@ -24,7 +25,7 @@ def lines():
     """Yields a line for each name and member. A class that several modules export has its members only once."""
     described = {}
     for module, names in public_names().items():
-        for name in sorted(names):
+        for name in sorted(_words_of_the_manual().intersection(names)):
             value, path = getattr(importlib.import_module(module), name), f"{module}.{name}"
             if not (inspect.isclass(value) and _is_ours(value)):
                 yield path + _signature(value)
@@ -42,7 +43,18 @@ def _class_lines(path, public):
         name: member for base in filter(_is_ours, reversed(public.__mro__)) for name, member in vars(base).items()
     }
     yield path + _signature(members.get("__new__" if issubclass(public, tuple) else "__init__"))
-    yield from (f"{path}.{name}{_signature(members[name])}" for name in sorted(members) if not name.startswith("_"))
+    yield from (f"{path}.{name}{_signature(members[name])}" for name in sorted(members) if _is_shown(name))
+
+
+def _is_shown(name):
+    return not name.startswith("_") and name in _words_of_the_manual()
+
+
+@functools.cache
+def _words_of_the_manual():
+    pages = [ROOT / "README.md", *ROOT.glob("docs/**/*.md")]
+    shown = (page.read_text() for page in pages if "internals" not in page.relative_to(ROOT).parts)
+    return frozenset(re.findall(r"\w+", "".join(shown)))
 
 
 def _is_ours(value):

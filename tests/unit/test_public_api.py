@@ -19,7 +19,7 @@ USERS_CODE = (
 
 @pytest.mark.stand_in
 def test_public_names_and_signatures_equal_the_committed_list():
-    advice = "if only something was added, run: python -m tests.unit.public_api"
+    advice = "name each break in the changelog, and run: python -m tests.unit.public_api"
 
     assert LIST.read_text().splitlines() == list(lines()), advice
 

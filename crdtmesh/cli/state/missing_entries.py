@@ -15,7 +15,6 @@ from typing import Any, Final
 from crdtmesh.cli.state.restore_plans import filling_updates, if_missing, plain_updates
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.sdk.errors import InvalidOperation
 from crdtmesh.sdk.state import StateClient
 
 MARKER_SYSTEM: Final = "crdtmesh-restore"
@@ -59,13 +58,7 @@ class MissingEntry:
 
     async def create(self) -> Creation:
         """Creates an entry that was missing when it was read."""
-        try:
-            creation = await self._create()
-        except InvalidOperation as error:
-            if not _is_of_old_node(error):
-                raise
-            await self._write_all(self._plain)
-            creation = Creation.UNCONDITIONAL
+        creation = await self._create()
         await self.remove_marker()
         return creation
 
@@ -78,12 +71,7 @@ class MissingEntry:
         if progress["updates"] != self._identity:
             return Creation.PARTIAL
         if not is_dry_run:
-            try:
-                await self._fill_from(progress["written"])
-            except InvalidOperation as error:
-                if not _is_of_old_node(error):
-                    raise
-                return Creation.PARTIAL
+            await self._fill_from(progress["written"])
             await self.remove_marker()
         return Creation.CREATED
 
@@ -132,8 +120,3 @@ class MissingEntry:
 
 def _digest(value: object) -> str:
     return sha256(ascii(value).encode()).hexdigest()
-
-
-def _is_of_old_node(error: InvalidOperation) -> bool:
-    """Whether a node before 1.0 has refused a condition. Such a node has no error code for an unknown operation."""
-    return "has no operation 'if_" in str(error)

@@ -47,7 +47,7 @@ class UpgradeWindow:
     Args:
         inner: decides whether a link may open, once the versions allow it.
         enrolled: returns the names of all voters and non-voters, including absent ones.
-        on_latched: called once after the gate has latched, so that the links to older nodes end.
+        on_latched: called once after the gate has latched, so that the links to the previous release end.
     """
 
     def __init__(

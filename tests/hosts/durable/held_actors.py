@@ -1,4 +1,4 @@
-"""Adds routes, a failing target, a projection and expiring instances to the system of `actors`. They need 0.6.0."""
+"""Adds routes, a failing target, a projection and expiring instances to the system of `actors`."""
 
 from crdtmesh.sdk import Context, Retry, action, follows
 from tests.hosts.durable.actors import Ledger, count, system

@@ -17,7 +17,7 @@ from tests.hosts.durable.held_work import HeldWork
 from tests.hosts.durable.load import SETTLE_S, Load, listed
 from tests.hosts.mesh import Mesh
 from tests.hosts.shape import Weather, between
-from tests.interop.released import PREVIOUS, RELEASE
+from tests.interop.released import PREVIOUS
 
 
 async def faults(mesh, seconds, seed, say):
@@ -166,7 +166,7 @@ async def running(load):
 SCENARIOS = {
     "faults": (faults, 3, "actors:system", ""),
     "saturated": (saturated, 3, "actors:system", ""),
-    "upgrade": (upgrade, 3, "actors:system", RELEASE),
+    "upgrade": (upgrade, 3, "actors:system", PREVIOUS),
     "rollback": (partial(upgrade, make_load=HeldWork, rolls_back=True), 3, "held_actors:system", PREVIOUS),
     "survivor": (survivor, 2, "actors:stateless", ""),
 }

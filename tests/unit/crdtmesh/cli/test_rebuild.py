@@ -10,7 +10,8 @@ from crdtmesh.cli.actors import rebuild
 from crdtmesh.cli.node import status
 from crdtmesh.cli.support import client as support
 from crdtmesh.cli.support import progress
-from crdtmesh.sdk import ActorRef, Client, InvalidRequest, Refused, SourceLag
+from crdtmesh.sdk import ActorRef, Client, Refused, SourceLag
+from crdtmesh.sdk.actors.folding import RebuildReport
 from crdtmesh.wire.gen.crdtmesh.v1.actors_pb2 import ListActorsResponse
 from crdtmesh.wire.gen.crdtmesh.v1.kept_calls_pb2 import KeptCall, ListKeptCallsResponse
 
@@ -21,7 +22,7 @@ def test_rebuild_may_take_an_hour_unless_a_timeout_is_given(monkeypatch, options
 
     async def invoke(*_, timeout, **__):  # noqa: ASYNC109 - as `Client.invoke`
         timeouts.append(timeout)
-        return 7
+        return RebuildReport(7)
 
     async def call(function, _address, _timeout_s, output, arguments):
         await function(SimpleNamespace(invoke=invoke), output=output, **arguments)
@@ -40,7 +41,7 @@ def test_long_rebuild_of_one_actor_shows_the_events_that_its_host_reports(monkey
         calls.append(operation_id)
         await is_reported.wait()
         await asyncio.sleep(0.01)
-        return 7
+        return RebuildReport(7)
 
     async def subscribe(*_):
         yield SimpleNamespace(value={"operation_id": calls[0], "done": 3, "total": 7})
@@ -67,20 +68,17 @@ def test_status_says_at_least_only_of_a_lower_bound(capsys, is_lower_bound):
     assert is_lower_bound == ("at least 12" in capsys.readouterr().out)
 
 
-@pytest.mark.parametrize("has_older_member", [False, True])
-def test_rebuild_of_a_template_skips_an_instance_that_was_deleted_meanwhile(monkeypatch, has_older_member):
+def test_rebuild_of_a_template_skips_an_instance_that_was_deleted_meanwhile(monkeypatch):
     rebuilt = []
 
     async def instances(system, parent):
         return [ActorRef(system, name, parent) for name in ("ann", "deleted", "eve")]
 
     async def invoke(_system, name, _action, existing=False, **_):
-        if existing and has_older_member:
-            raise InvalidRequest("needs version 0.3.0", outcome="not_applied")
         if existing and name == "deleted":
             raise Refused("unknown_instance")
         rebuilt.append(name)
-        return 1
+        return RebuildReport(1)
 
     async def call(function, _address, _timeout_s, output, arguments):
         await function(SimpleNamespace(invoke=invoke, instances=instances), output=output, **arguments)
@@ -88,7 +86,7 @@ def test_rebuild_of_a_template_skips_an_instance_that_was_deleted_meanwhile(monk
     monkeypatch.setattr(support, "_call", call)
     result = CliRunner().invoke(rebuild.command, ["shop/cart", "--endpoint", "unused:1"])
 
-    assert (["ann", "deleted", "eve"] if has_older_member else ["ann", "eve"]) == rebuilt
+    assert ["ann", "eve"] == rebuilt
     assert f"rebuilt {len(rebuilt)} actors from {len(rebuilt)} events\n" == result.output
 
 

@@ -9,7 +9,6 @@ import pytest
 from crdtmesh.cli.state import restore_plans
 from crdtmesh.cli.state.missing_entries import MARKER_SYSTEM, MissingEntry
 from crdtmesh.cli.state.restored_entries import Restorer
-from crdtmesh.crdts.core.conditions import CONDITIONS
 from crdtmesh.crdts.reverting import is_same, revert
 from crdtmesh.node.data.backup_entries import SavedEntry
 from crdtmesh.replication.outputs import EntryKey
@@ -151,23 +150,15 @@ async def test_write_that_the_node_has_not_seen_wins(cluster):
 
 
 @simulated(system, seeds=1, count=1)
-async def test_text_old_node_and_very_large_key_cause_a_warning(cluster):
-    client, write = cluster.client(), MissingEntry._write
+async def test_text_and_very_large_key_cause_a_warning(cluster):
+    client, kind, value = cluster.client(), "ORMap", {"a": {"ORSet": LARGE["ORSet"]}}
     assert (await restore(client, "Text", "old")).may_overwrite
 
-    async def write_to_old_node(entry, update):
-        return await write(entry, [Operation("if_unknown") if each in CONDITIONS else each for each in update])
-
-    for kind, value, how in (
-        ("LWWMap", LARGE["LWWMap"], write_to_old_node),
-        ("ORMap", {"a": {"ORSet": LARGE["ORSet"]}}, write),
-    ):
-        with mock.patch.object(MissingEntry, "_write", how):
-            assert (await restore(client, kind, value)).may_overwrite
-            assert is_same(value, await read(client, kind))
-            await client.state.delete("shop", kind)
-            with interrupted(1):
-                await restore(client, kind, value)
-        assert "without --only-missing" in (await restore(client, kind, value)).reason
-        await restore(client, kind, value, only_missing=False)
-        assert "unchanged" == (await restore(client, kind, value)).action
+    assert (await restore(client, kind, value)).may_overwrite
+    assert is_same(value, await read(client, kind))
+    await client.state.delete("shop", kind)
+    with interrupted(1):
+        await restore(client, kind, value)
+    assert "without --only-missing" in (await restore(client, kind, value)).reason
+    await restore(client, kind, value, only_missing=False)
+    assert "unchanged" == (await restore(client, kind, value)).action

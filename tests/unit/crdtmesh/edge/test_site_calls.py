@@ -76,7 +76,7 @@ def test_client_cannot_pose_as_another_site(role: str) -> None:
     south = site_of("south", "mesh")
     _, context = entered(role)
 
-    extra = context.run(with_site, Node().runtime, CallExtra({SITE_METADATA: south}, None))
+    extra = context.run(with_site, CallExtra({SITE_METADATA: south}, None))
 
     assert site_of("north", south) == extra.metadata[SITE_METADATA]
 

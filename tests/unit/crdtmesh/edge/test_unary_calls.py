@@ -22,7 +22,7 @@ from crdtmesh.runtime.messages import CallFailure, TurnColumns
 from crdtmesh.runtime.options import RuntimeOptions
 from crdtmesh.runtime.registry.placement import Placement
 from crdtmesh.runtime.runtime import Runtime
-from tests.unit.crdtmesh.replication.mesh import with_all_features
+from tests.unit.crdtmesh.replication.mesh import after_load
 
 ECHO = ActorAddress("shops", "echo")
 
@@ -31,7 +31,7 @@ class Bench:
     """An engine with one host, whose turns are answered when the test says so."""
 
     def __init__(self) -> None:
-        replica = with_all_features(
+        replica = after_load(
             Replica(ReplicationOptions(), node="a", replica_id=bytes(16), rng=random.Random(1), now_ns=0, wall_ms=1)
         )
         runtime = Runtime(

@@ -35,7 +35,7 @@ from crdtmesh.runtime.options import RuntimeOptions
 from crdtmesh.runtime.registry.placement import Placement
 from crdtmesh.runtime.runtime import Runtime
 from crdtmesh.runtime.workflow import Route, RouteKind, Workflow
-from tests.unit.crdtmesh.replication.mesh import with_all_features
+from tests.unit.crdtmesh.replication.mesh import after_load
 from tests.waits import HANG_S
 
 KEY = EntryKey("shops", "stock", "PNCounter")
@@ -45,7 +45,7 @@ class Bench:
     """An engine that records its writes, its messages and its replies."""
 
     def __init__(self, clock_ns: Callable[[], int] = time.monotonic_ns) -> None:
-        replica = with_all_features(
+        replica = after_load(
             Replica(ReplicationOptions(), node="a", replica_id=bytes(16), rng=random.Random(1), now_ns=0, wall_ms=1_000)
         )
         runtime = Runtime(
@@ -84,7 +84,7 @@ async def bench() -> Bench:
 
 
 def push_of(replica_id: bytes) -> bytes:
-    peer = with_all_features(
+    peer = after_load(
         Replica(ReplicationOptions(), node="b", replica_id=replica_id, rng=random.Random(1), now_ns=0, wall_ms=1_000)
     )
     peer.peer_up("a", now_ns=0)

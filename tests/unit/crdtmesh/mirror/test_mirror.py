@@ -15,7 +15,6 @@ from crdtmesh.cli.state.mirror import mirror_of
 from crdtmesh.cli.support import client as support
 from crdtmesh.common.entry_keys import entry_key
 from crdtmesh.mirror import mirror
-from crdtmesh.runtime.durable.call_list import MESSAGES_LISTED_MAX, REPORTED_ROWS_MAX
 from crdtmesh.sdk.entries.tables import Tables
 from crdtmesh.sdk.errors import LimitReached, NotConnected
 from crdtmesh.wire import payloads
@@ -217,21 +216,12 @@ async def test_selection_copies_only_the_entries_of_its_tables(names, count):
     assert count == made.entries
 
 
-@pytest.mark.parametrize(
-    ("kind", "listed", "unlisted", "is_truncated"),
-    [
-        ("call", 1_000, 0, False),
-        ("call", 2, 1, True),
-        ("message", MESSAGES_LISTED_MAX - 1, 0, False),
-        ("message", MESSAGES_LISTED_MAX, 0, True),
-        ("timer", REPORTED_ROWS_MAX, 0, True),
-    ],
-)
-def test_commands_warn_of_a_truncated_table_of_calls(monkeypatch, tmp_path, kind, listed, unlisted, is_truncated):
+@pytest.mark.parametrize("silent", [[], ["b"]])
+def test_commands_warn_of_a_table_of_calls_that_lacks_a_silent_node(monkeypatch, tmp_path, silent):
     class BusyNode(Node):
         async def unary(self, method, *_):
             if method == "Actors.KeptCalls":
-                return ListKeptCallsResponse(calls=[{"kind": kind}] * listed, count=listed + unlisted)
+                return ListKeptCallsResponse(calls=[{"kind": "call"}] * 1_000, count=1_000, incomplete_nodes=silent)
             return await super().unary()
 
         async def watch(self, *_, **__):
@@ -247,4 +237,4 @@ def test_commands_warn_of_a_truncated_table_of_calls(monkeypatch, tmp_path, kind
         result = CliRunner().invoke(command, ["shop/", *arguments, "--endpoint", "unused:1"])
 
         assert 0 == result.exit_code
-        assert is_truncated == ("may lack rows" in result.stderr)
+        assert bool(silent) == ("may lack rows" in result.stderr)

@@ -12,6 +12,7 @@ import grpc
 import grpc.aio
 import pytest
 
+from crdtmesh.version import __version__
 from crdtmesh.wire import payloads
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2 as pb
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2_grpc
@@ -75,6 +76,9 @@ class Node(actors_pb2_grpc.ActorHostServicer, actors_pb2_grpc.ActorsServicer):
         self._streams: asyncio.Queue[Stream] = asyncio.Queue()
         self._server: Any = None
         self.services: list[tuple[Any, Any]] = []
+
+    async def Probe(self, request: Any, context: Any) -> Any:  # noqa: N802 - gRPC's name
+        return pb.ProbeResponse(version=__version__)
 
     async def start(self) -> None:
         self._server = grpc.aio.server()

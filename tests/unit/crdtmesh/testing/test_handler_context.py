@@ -77,11 +77,6 @@ async def test_handler_gets_the_name_that_its_node_sends():
         assert "kit-1" == await kit.actor(Tickets, "tickets").issue()
 
 
-def test_node_name_is_an_error_if_an_older_node_has_sent_none():
-    with pytest.raises(RuntimeError, match="needs a node that is newer"):
-        Tickets().issue(Context(LWWMap(), node_name=""))
-
-
 @pytest.mark.slow
 async def test_actor_that_reschedules_itself_follows_the_clock_of_the_kit():
     async with ActorTestKit.running(system, now=NEW_YEAR) as kit:

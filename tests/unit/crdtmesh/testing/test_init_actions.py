@@ -6,11 +6,8 @@ import pytest
 
 from crdtmesh.observability import logs
 from crdtmesh.sdk import Context, System, action, follows
-from crdtmesh.sdk.errors import RegistrationRefused
-from crdtmesh.sdk.host import newer_options
 from crdtmesh.testing import ActorTestKit, simulated
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
-from crdtmesh.wire.gen.crdtmesh.v1.cluster_pb2 import StatusResponse
 
 pytestmark = pytest.mark.slow
 
@@ -108,11 +105,3 @@ async def test_both_kits_run_the_effects_of_init_with_the_option(caplog):
 
     assert 2 == greetings.count("welcome")
     assert "drop" not in caplog.text
-
-
-async def test_host_with_init_effects_refuses_a_node_that_would_drop_them():
-    with (
-        patch.object(newer_options, "status_of", return_value=StatusResponse(knows_rates=True)),
-        pytest.raises(RegistrationRefused, match="init_effects=True needs a node of version 1"),
-    ):
-        await newer_options.require_support(None, with_init_effects([]))

@@ -29,7 +29,7 @@ from crdtmesh.runtime.registry.placement import Placement
 from crdtmesh.runtime.runtime import Runtime
 from crdtmesh.wire import values
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, values_pb2
-from tests.unit.crdtmesh.replication.mesh import with_all_features
+from tests.unit.crdtmesh.replication.mesh import after_load
 from tests.waits import HANG_S
 
 LIST, STOCK = ActorAddress("shop", "list"), ActorAddress("shop", "stock")
@@ -45,7 +45,7 @@ class Bench:
     """A node that offloads all data from 300 bytes on, with a caller and a host that the test drives."""
 
     def __init__(self) -> None:
-        replica = with_all_features(
+        replica = after_load(
             Replica(
                 ReplicationOptions(offload_bytes_min=300),
                 node="a",

@@ -25,7 +25,7 @@ from crdtmesh.runtime.registry.placement import Placement
 from crdtmesh.runtime.runtime import Runtime
 from crdtmesh.wire import values
 from crdtmesh.wire.gen.crdtmesh.v1 import state_pb2, values_pb2
-from tests.unit.crdtmesh.replication.mesh import with_all_features
+from tests.unit.crdtmesh.replication.mesh import after_load
 
 
 async def test_operations_of_a_large_update_are_parsed_in_a_thread(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -64,7 +64,7 @@ async def test_answer_waits_for_what_it_shows_and_not_for_later_updates() -> Non
     def write(seq: int, records: Sequence[Record]) -> None:
         written.append(seq)
 
-    replica = with_all_features(
+    replica = after_load(
         Replica(ReplicationOptions(), node="a", replica_id=bytes(16), rng=random.Random(1), now_ns=0, wall_ms=1)
     )
     runtime = Runtime(

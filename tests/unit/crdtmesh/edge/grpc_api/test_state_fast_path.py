@@ -29,7 +29,7 @@ from crdtmesh.runtime.runtime import Runtime
 from crdtmesh.wire import values
 from crdtmesh.wire.gen.crdtmesh.v1 import state_pb2, values_pb2
 from crdtmesh.wire.gen.crdtmesh.v1.shortcuts_pb2 import UnaryAnswer
-from tests.unit.crdtmesh.replication.mesh import with_all_features
+from tests.unit.crdtmesh.replication.mesh import after_load
 
 PATHS: dict[type, str] = {
     state_pb2.GetStateRequest: "crdtmesh.v1.State/Get",
@@ -66,7 +66,7 @@ class Node:
                 asyncio.get_running_loop().call_soon(self.finish)
 
         options = ReplicationOptions()
-        replica = with_all_features(
+        replica = after_load(
             Replica(options, node="a", replica_id=bytes(16), rng=random.Random(1), now_ns=0, wall_ms=1)
         )
         runtime = Runtime(

@@ -51,7 +51,7 @@ def test_states_are_upserted_by_key_whatever_the_clock_says():
     node.wall_ms -= 3_600_000
     write(node, host, SALES, b"a2", b"c2")
     assert [b"a2", b"b1", b"c2"] == copy.states() == Copy(node, SALES).states()
-    assert (1, 6) == (len(node.history(SALES_KEY).rows.pending), node.format)
+    assert 1 == len(node.history(SALES_KEY).rows.pending)
     assert not node.runtime.views.is_partial(SALES)
 
 

@@ -13,6 +13,7 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.node.data import backups
 from crdtmesh.node.data.backups import back_up, restore
 from crdtmesh.node.rights.own_rights import begin_run, predecessors
+from crdtmesh.persistence import store_files
 from crdtmesh.persistence.base import StateRecord
 from crdtmesh.persistence.directory_lock import LOCK_NAME, lock
 from crdtmesh.persistence.errors import CorruptRecord, StoreExists, StoreForeign, StoreInUse
@@ -24,7 +25,7 @@ from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey, Persist
 from crdtmesh.replication.replica import Replica
 from crdtmesh.testing.cluster.world.store_image import records_of
-from tests.unit.crdtmesh.replication.mesh import with_all_features
+from tests.unit.crdtmesh.replication.mesh import after_load
 
 WALL_MS = 1_700_000_000_000
 KEY = EntryKey("shop", "stock", "PNCounter")
@@ -34,7 +35,7 @@ def opened(directory: Path, node: str) -> tuple[SqliteStore, Replica]:
     store = SqliteStore(SqliteOptions(directory=directory, node=node, cluster="c"), lambda seq, error: None)
     store.open()
     rng = random.Random(f"{directory.name} {node}")
-    replica = with_all_features(
+    replica = after_load(
         Replica(ReplicationOptions(), node=node, replica_id=rng.randbytes(16), rng=rng, now_ns=0, wall_ms=WALL_MS)
     )
     replica.load(store.load())
@@ -192,3 +193,31 @@ def test_restore_accepts_the_root_of_a_new_or_emptied_volume(directory: Path, tm
     store, replica = opened(tmp_path / "volume", "a")
     store.close()
     assert 5 == replica.read(KEY).value()
+
+
+@pytest.mark.parametrize("step", ["new store", "backup", "restore"])
+def test_finished_file_keeps_its_name_through_a_power_failure(directory, tmp_path, monkeypatch, step) -> None:
+    back_up(directory, tmp_path / "file")
+    new, durable = tmp_path / "new", set()
+    monkeypatch.setattr(store_files, "sync_names", lambda folder: durable.update(folder.iterdir()))
+    if step == "backup":
+        new.mkdir()
+        back_up(directory, new / DATABASE_NAME)
+    elif step == "restore":
+        restore(tmp_path / "file", new, node="a", cluster="c")
+    else:
+        opened(new, "a")[0].close()
+    assert new / DATABASE_NAME in durable
+
+
+@pytest.mark.parametrize(("node", "inherits"), [("a", True), ("b", False)])
+def test_only_the_node_of_a_backup_gets_its_earlier_runs(directory, tmp_path, node, inherits) -> None:
+    run = b"r" * 16
+    begin_run(NodeFiles(directory), run)
+    back_up(directory, tmp_path / "file")
+    restore(tmp_path / "file", tmp_path / "new", node=node, cluster="c")
+    store, replica = opened(tmp_path / "new", node)
+    files = NodeFiles(tmp_path / "new")
+    files.move_from(NodeFiles(tmp_path / "new", store))
+    store.close()
+    assert inherits == (run.hex() in begin_run(files, replica.replica_id))

@@ -91,14 +91,6 @@ def test_link_needs_no_check_in_a_mesh_that_has_folded_nothing() -> None:
     assert not a.outbox["b"]
 
 
-def test_link_to_version_0_3_0_needs_no_check() -> None:
-    a, _ = sides(has_folded=True)
-    a.links.meets("b", ())
-    a.links.link_up("b")
-    assert ["b"] == a.admitted
-    assert not a.outbox["b"]
-
-
 def test_nothing_passes_before_the_check_and_state_may_overtake_the_verdict() -> None:
     a, b = sides(has_folded=True)
     link(a, b)

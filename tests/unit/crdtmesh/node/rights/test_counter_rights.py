@@ -23,7 +23,7 @@ from crdtmesh.runtime.registry.placement import Placement
 from crdtmesh.runtime.runtime import Runtime
 from crdtmesh.runtime.state.counter_shares import own_rights
 from crdtmesh.wire import values
-from tests.unit.crdtmesh.replication.mesh import with_all_features
+from tests.unit.crdtmesh.replication.mesh import after_load
 
 KEY = EntryKey("shops", "stock", "BoundedCounter")
 OTHER = EntryKey("shops", "visitors", "PNCounter")
@@ -41,7 +41,7 @@ def engines(*names: str, deliver: Deliver = at_once, options: ReplicationOptions
     """Engines with linked peers and disks that answer at once."""
     made: dict[str, Engine] = {}
     for number, name in enumerate(names, 1):
-        replica = with_all_features(
+        replica = after_load(
             Replica(
                 options or ReplicationOptions(),
                 node=name,

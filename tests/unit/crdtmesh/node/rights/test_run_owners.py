@@ -28,7 +28,7 @@ BOTH = ("office", "till")
         ([REPLACED, Disk("till", "", (NEW,))], BOTH, {}, set()),
     ],
     ids=[
-        *("off", "all running", "list of the new run is late", "older version", "removed", "removed but running"),
+        *("off", "all running", "list of the new run is late", "unlisted disk", "removed", "removed but running"),
         *("replaced and off", "restored", "original still runs", "two disks marked each other"),
     ],
 )

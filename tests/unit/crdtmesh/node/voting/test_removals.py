@@ -156,3 +156,40 @@ async def test_withdrawal_pauses_if_the_disk_refuses_the_removal(monkeypatch: py
     await asyncio.sleep(0.01)
     own.close()
     assert ["a"] == attempts
+
+
+async def test_removal_starts_again_if_the_list_changes_while_it_awaits_its_acknowledgements(monkeypatch) -> None:
+    nodes = await mesh(*"abcde")
+    own, requests = removals_at("a", nodes["a"]), nodes["a"].requests
+    acknowledged, lists = requests.acknowledged, []
+
+    async def meet_another_removal(*arguments, **options):
+        await acknowledged(*arguments, **options)
+        lists.append(nodes["a"].replica.voter_list().voters)
+        if len(lists) == 1:
+            own.voters.remove("e")
+            nodes["a"].wake()
+            await agree(nodes, *"abcd")
+
+    monkeypatch.setattr(requests, "acknowledged", meet_another_removal)
+    await own.remove("d")
+
+    assert [tuple("abcde"), tuple("abcd")] == lists
+    assert tuple("abc") == nodes["a"].replica.voter_list().voters
+
+
+async def test_only_the_other_of_two_voters_may_remove_a_lost_one_alone(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(removals, "REQUEST_TIMEOUT_NS", SECOND_NS // 20)
+    nodes = engines(*"abc")
+    for name in "ab":
+        enlist(nodes[name], name)
+    await agree({name: nodes[name] for name in "ab"}, *"ab")
+    while nodes["c"].replica.voter_list().voters != ("a", "b"):  # noqa: ASYNC110 - a list changes without an event
+        await asyncio.sleep(0.01)
+    separate(nodes, "b")
+
+    with pytest.raises(LevelUnreached):
+        await removals_at("c", nodes["c"]).remove_lost("b")
+    await removals_at("a", nodes["a"]).remove_lost("b")
+
+    assert ("a",) == nodes["a"].replica.voter_list().voters

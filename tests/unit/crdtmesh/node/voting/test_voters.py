@@ -5,11 +5,11 @@ from crdtmesh.replication.levels import MESH_SYSTEM, voters_key
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import Reconciled
 from crdtmesh.replication.replica import Replica
-from tests.unit.crdtmesh.replication.mesh import LIST, Mesh, add, with_all_features
+from tests.unit.crdtmesh.replication.mesh import LIST, Mesh, add, after_load
 
 
 def _replica() -> Replica:
-    return with_all_features(
+    return after_load(
         Replica(ReplicationOptions(), node="a", replica_id=bytes(16), rng=random.Random(1), now_ns=0, wall_ms=1_000)
     )
 

@@ -91,3 +91,14 @@ def test_new_ballot_is_above_every_other_that_was_seen() -> None:
 def test_one_of_several_simultaneous_proposers_gets_the_highest_counter() -> None:
     counters = {promises([]).next(bytes([number]) * 16, LOW).counter for number in range(3)}
     assert 3 == len(counters)
+
+
+def test_floor_is_the_highest_of_the_promises_that_are_evicted_together() -> None:
+    rows: list[Record] = []
+    voter = promises(rows, most=48)  # three are evicted at a time
+    highest = Ballot(1_000, bytes(16))
+    voter.promise(KEYS[0], highest)
+    for number in range(48):
+        voter.promise(EntryKey("shop", f"cart-{number}", "LWWRegister"), LOW)
+    assert highest == voter.of(KEYS[0])
+    assert highest == loaded(rows).of(KEYS[0])

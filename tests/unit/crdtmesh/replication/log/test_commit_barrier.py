@@ -97,3 +97,11 @@ def test_deferred_record_is_written_as_soon_as_something_waits_for_it() -> None:
     assert barrier.close_group() is not None
     assert not barrier.is_open_awaited
     assert ["read"] == released(barrier, 1)
+
+
+def test_ticket_after_a_finished_write_waits_for_the_last_of_the_remaining_groups() -> None:
+    barrier = barrier_with("a", "b", "c")
+    assert ["a"] == released(barrier, 1)
+    assert barrier.wait("read")
+    assert ["b"] == released(barrier, 2)
+    assert ["c", "read"] == released(barrier, 3)

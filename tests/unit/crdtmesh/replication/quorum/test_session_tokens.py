@@ -64,7 +64,7 @@ def test_token_of_an_update_with_unknown_outcome_holds_only_the_nodes_own_events
 
 
 def test_read_times_out_if_its_token_is_not_reached() -> None:
-    mesh = Mesh("ab", has_older_member=True)  # without the checks of ended runs, no other timer is armed
+    mesh = Mesh("ab", compacts=False)  # without the checks of ended runs, no other timer is armed
     mesh.update("a", LIST, add("milk"))
     await_token(mesh, "b", mesh["a"].replica.token(LIST), "read")
     assert mesh.now_ns + 5_000_000_000 == mesh["b"].replica.next_deadline_ns()

@@ -76,7 +76,7 @@ def test_readers_are_notified_when_an_entry_expires() -> None:
 
 
 def test_tick_is_scheduled_for_the_expiry_time() -> None:
-    mesh = Mesh("a", has_older_member=True)  # without the checks of ended runs, no other timer is armed
+    mesh = Mesh("a", compacts=False)  # without the checks of ended runs, no other timer is armed
     assert mesh["a"].replica.next_deadline_ns() is None
     put(mesh, "a", "milk", 10)
     mesh["a"].replica.tick(now_ns=mesh.now_ns, wall_ms=mesh.wall_ms)

@@ -1,11 +1,13 @@
-"""A list's queries and reports between nodes of this and of earlier versions."""
+"""A list's queries and reports between nodes."""
 
 import pytest
 
 from crdtmesh.crdts.core import values
-from crdtmesh.runtime.durable.call_list import REPORTED_ROWS_MAX, ListedCall, LocalCallReport, Selection
+from crdtmesh.runtime.durable.call_list import ListedCall, LocalCallReport, Selection
 from crdtmesh.runtime.durable.call_positions import START
 from crdtmesh.runtime.durable.call_queries import encode_query, merge_reports, parse_query
+from crdtmesh.runtime.errors import ErrorCode, Outcome
+from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.registry.pauses import Selector
 from crdtmesh.runtime.routing.peer_requests import Response
 
@@ -18,16 +20,12 @@ def test_query_is_read_back(after):
     assert (selection, 5) == parse_query(encode_query(selection, 5))
 
 
-def test_report_without_a_query_has_the_two_fields_that_an_old_node_reads():
-    assert values.encode([[TIMER], {}]) == LocalCallReport([TIMER], {}).encode()
-
-
-def test_only_an_old_peer_at_its_limit_is_incomplete():
+def test_reports_are_merged_and_a_silent_peer_is_named():
     responses = {
-        "old": Response(values.encode([[TIMER], {}])),
-        "old and full": Response(values.encode([[TIMER] * REPORTED_ROWS_MAX, {}])),
-        "new and full": Response(LocalCallReport([TIMER] * REPORTED_ROWS_MAX, {}, omitted=3).encode()),
+        "full": Response(LocalCallReport([TIMER], {}, omitted=3).encode()),
+        "previous release": Response(values.encode([[TIMER], {}])),
+        "silent": Response(failure=CallFailure(0, ErrorCode.TIMEOUT, Outcome.UNKNOWN, "no response")),
     }
-    merged, incomplete = merge_reports(LocalCallReport([], {}, omitted=2), responses)
-    assert ["old and full"] == incomplete
+    merged, silent = merge_reports(LocalCallReport([], {}, omitted=2), responses)
+    assert ["silent"] == silent
     assert 5 == merged.omitted

@@ -177,7 +177,7 @@ def test_request_is_sent_after_the_calls_of_its_iteration_with_an_id_of_its_own(
     assert 2 == len({number for number, *_ in sent})
 
 
-def test_requests_have_the_format_of_version_0_3():
+def test_requests_have_the_format_of_the_previous_release():
     pair = Pair()
     for kind in RequestKind:
         pair.ask(Request(kind, b"x"))

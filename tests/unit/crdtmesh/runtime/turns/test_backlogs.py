@@ -85,7 +85,7 @@ def test_host_gets_few_turns_until_it_reports_that_it_has_started_them() -> None
     assert SIZE_INITIAL == len(host.queue)
 
 
-@pytest.mark.parametrize("options", [{"is_blocking": False}, {"reports": False}], ids=["async", "older"])
+@pytest.mark.parametrize("options", [{"is_blocking": False}, {"reports": False}], ids=["async", "not reporting"])
 def test_async_or_older_host_gets_all_turns_at_once(options: dict[str, bool]) -> None:
     host = SlowHost(**options)
     host.flood(CROWD, 200)

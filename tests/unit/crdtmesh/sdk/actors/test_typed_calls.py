@@ -5,17 +5,15 @@ import warnings
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, TypedDict, TypeVar
-from unittest.mock import AsyncMock
 
 import pytest
 
 from crdtmesh.sdk import ActorRef, Client, Context, Job, ORSet, PNCounter, System, action
 from crdtmesh.sdk.actors import call_signatures as signatures
 from crdtmesh.sdk.client.typed_calls import SendOptions, SubmitOptions
-from crdtmesh.sdk.errors import DefinitionError, InvalidRequest
+from crdtmesh.sdk.errors import DefinitionError
 from crdtmesh.sdk.modes import Awaited
 from crdtmesh.wire import payloads
-from crdtmesh.wire.gen.crdtmesh.v1 import cluster_pb2
 
 shop, office = System("shop"), System("office")
 OWN = ActorRef("shop", "42", "order")
@@ -114,13 +112,6 @@ def test_inherited_action_of_another_class_does_not_go_to_the_calling_actor():
 
 def test_job_can_be_annotated_without_its_result():
     assert Job[Awaited, Any] == Job[Awaited]
-
-
-async def test_existing_is_not_sent_to_a_node_that_would_ignore_it():
-    client = Client("127.0.0.1:1")
-    client.unary = AsyncMock(return_value=cluster_pb2.StatusResponse(version="0.2.0"))
-    with pytest.raises(InvalidRequest, match=r"needs version 0\.3\.0"):
-        await client.actor(Order, "7", existing=True).mark("paid")
 
 
 @dataclass

@@ -6,8 +6,6 @@ from typing import Any
 
 import pytest
 
-from crdtmesh.edge.grpc_api import state
-from crdtmesh.edge.grpc_api.offloaded_values import read_into
 from crdtmesh.edge.grpc_api.partial_reads import PARTS_MAX
 from crdtmesh.sdk import Client, InvalidRequest, Operation, System, action
 from crdtmesh.sdk.state import EntryRequests
@@ -27,10 +25,8 @@ class Product:
     price: int
 
 
-@pytest.fixture(params=["current node", "older node"])
-async def client(request: Any, monkeypatch: Any) -> AsyncIterator[Client]:
-    if request.param == "older node":
-        monkeypatch.setattr(state, "read_parts_into", lambda message, view, _: read_into(message, view))
+@pytest.fixture
+async def client() -> AsyncIterator[Client]:
     async with ActorTestKit.running(system) as kit:
         yield kit
 

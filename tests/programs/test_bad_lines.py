@@ -6,7 +6,7 @@ import pytest
 
 from crdtmesh.sdk import System
 from tests.applications.machines import outcome, simulate
-from tests.previous.tills import (
+from tests.programs.tills import (
     RUNS,
     SHOP,
     SLOW_BYTES_PER_S,

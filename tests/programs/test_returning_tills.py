@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from tests.applications.machines import outcome
-from tests.previous.tills import (
+from tests.programs.tills import (
     RUNS,
     SHOP,
     SLOW_BYTES_PER_S,

@@ -3,7 +3,7 @@
 from google.protobuf.duration_pb2 import Duration
 
 from tests.e2e.conftest import nodes
-from tests.previous.test_sdk_values import served
+from tests.programs.test_sdk_values import served
 from tests.sdks.programs import make_go_module
 from tests.sdks.toolchains import require, run
 

@@ -6,7 +6,7 @@ import pytest
 
 from crdtmesh.sdk import Context, PNCounter, System, action
 from tests.applications.machines import outcome, simulate
-from tests.previous.tills import SHOP, Tab, client_at, failures, look_up_nobody, play, prepare_till
+from tests.programs.tills import SHOP, Tab, client_at, failures, look_up_nobody, play, prepare_till
 
 pytestmark = pytest.mark.long
 

@@ -1,4 +1,4 @@
-"""Ordinary programs beside the corrected results of 0.8.0. They were right before, and must give the same results."""
+"""Ordinary programs beside corrected results. They were right before, and must give the same results."""
 
 import asyncio
 import base64
