@@ -21,7 +21,6 @@ from typing import Any, Final
 
 from crdtmesh.common.durations import Duration, milliseconds, seconds
 from crdtmesh.common.operating_system import require_unix
-from crdtmesh.config.misplaced_settings import misplaced_settings
 from crdtmesh.config.settings import NodeConfig
 from crdtmesh.config.sources import load, settings_file, settings_of
 from crdtmesh.embedding.attachment import Attachment
@@ -70,10 +69,7 @@ def embedded(
         "actors": actors if isinstance(actors, str) else None,
     }
     given = settings_of(named, "embedded")
-    file = settings_file()
-    for warning in misplaced_settings(file):
-        logging.getLogger(__name__).warning(warning)
-    config = load(file=file, environment=os.environ, flags=given, defaults=_DEFAULTS)
+    config = load(file=settings_file(), environment=os.environ, flags=given, defaults=_DEFAULTS)
     return Embedded(config, None if isinstance(actors, str) else actors, timeout)
 
 

@@ -352,28 +352,6 @@ contract.left_out
     `.proto` files below a folder named `google` cannot be compiled. The other files are served.
   > See `reason`. You can delete copies of Google's own files.
 
-contract.id_omitted
-    A request's numeric `actor_id` was omitted or 0, which protobuf sends alike. All such requests share one instance.
-  > Send the id. If 0 is a real id, declare the field `optional`, so that only an omitted id is reported.
-
-contract.unknown_enum
-    An action's result has an enum value that the contract lacks. A response that is converted to the declared message
-    loses it.
-  > Return one of the names of `enum` in `field`, or add the value to the `.proto` file.
-
-contract.no_instance
-    A request to a template's method names no instance. Such requests share one actor, which has the template's name.
-    With `strict_contracts`, they are refused.
-  > Give a field the option [`actor_id`](reference/contracts.md#instance-names), or move the method to another service.
-
-contract.not_strict
-    A method was served in a way that [`strict_contracts`](reference/contracts.md#strict-contracts) would change.
-  > See `difference`. Turn the setting on once your clients do not depend on it.
-
-contract.operation_ignored
-    A request had an operation id, but its method streams or its actor has no state. A retry runs again.
-  > Make the action idempotent, or give the actor a state.
-
 views.process_ended
     The process that answers [views](reference/views.md) has ended. The node starts it again, and views are
     unavailable until then.
@@ -446,10 +424,6 @@ access.refused
 client.rejected
     A client sent a request that cannot be parsed.
   > Check the client's version.
-
-http.input_ignored
-    A request to the JSON API had a parameter, a field or an `Idempotency-Key` that had no effect. It was served anyway.
-  > Check its spelling against the [routes](reference/http.md). A stateless actor cannot deduplicate retries.
 
 identity.not_reloaded
     A certificate, key, token or policy file is invalid. The previous version stays in force.

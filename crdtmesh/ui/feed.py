@@ -68,13 +68,11 @@ class Source:
     Attributes:
         unary: calls one of its gRPC methods.
         watch: watches its state.
-        is_stateless: whether an actor is known to have no state. Only the node of this process can say so.
         find_types: finds the message types of its contract.
     """
 
     unary: Unary
     watch: Watch
-    is_stateless: Callable[[ActorRef], bool] = lambda _: False
     find_types: FindTypes = no_types
 
 

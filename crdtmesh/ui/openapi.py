@@ -6,8 +6,8 @@ method](grpc.md). If one of your own services declares the same path, that servi
 Names are percent-encoded as usual. Slashes in a key need no encoding, and `?key=` accepts any key. A body needs the
 content type `application/json`. A call passes its headers `traceparent` and `tracestate` on.
 
-The response header `Crdtmesh-Ignored` names the parameters and fields that the request has, but that had no effect. It
-also names `Idempotency-Key` if the actor is stateless, because a retry then runs again. The node logs each name once.
+A parameter or a field of the body that this page does not list for the route gets status 400, before anything runs.
+Names that begin with `_`, such as cache breakers, are ignored. A URL whose escapes are not UTF-8 gets 400 too.
 
 ## Replies and errors
 
@@ -48,7 +48,8 @@ wrong argument on to a Python or Go actor, the status is 500.
 
 A call or an update with the header `Idempotency-Key` is applied once. The key is its operation id, with the [same
 guarantees](../guides/errors.md#idempotent-retries); a key of more than 128 characters is hashed. Use a new key for each
-action. The reply to a call that an earlier attempt has applied has the header `Crdtmesh-Repeat`:
+action. A stateless actor and the other routes that write cannot store a key, and refuse it with status 400. The reply
+to a call that an earlier attempt has applied has the header `Crdtmesh-Repeat`:
 
 | value | `answer` is |
 | --- | --- |
@@ -94,6 +95,7 @@ def _optional(**properties: Schema) -> Schema:
     return {"type": "object", "properties": properties}
 
 
+_NOTHING: Final = _optional()
 _OPERATION: Final = {**_object(name=_TEXT), "properties": {"name": _TEXT, "arguments": _list({})}}
 _UPDATE: Final = {
     **_object(type=_TEXT, operations=_list(_OPERATION)),
@@ -134,7 +136,7 @@ _RATE: Final = _object(
     ms={**_NUMBER, "description": "mean duration in milliseconds"},
 )
 _QUEUE: Final = {**_optional(system=_TEXT, actor=_TEXT, action=_TEXT, parent=_TEXT), "required": ["system", "actor"]}
-_PAUSED: Final = _object(has_changed=_FLAG, unreached=_list(_TEXT), older=_list(_TEXT), warnings=_list(_TEXT))
+_PAUSED: Final = _object(has_changed=_FLAG, unreached=_list(_TEXT), warnings=_list(_TEXT))
 _JOB: Final = _object(
     id=_TEXT, phase=_TEXT, node=_TEXT, attempt=_INTEGER, traceback={**_TEXT, "description": "sent to operators only"}
 )
@@ -218,8 +220,8 @@ def document(actors: Iterable[ActorInfo]) -> Schema:
             ),
             *("key", "parent", "after", "limit"),
         ),
-        "kept-calls/{id}/retry": {"post": _operation("Retries a dead letter", _object(is_found=_FLAG), (), {})},
-        "kept-calls/{id}/drop": {"post": _operation("Drops a call", _object(is_found=_FLAG), (), {})},
+        "kept-calls/{id}/retry": {"post": _operation("Retries a dead letter", _object(is_found=_FLAG), (), _NOTHING)},
+        "kept-calls/{id}/drop": {"post": _operation("Drops a call", _object(is_found=_FLAG), (), _NOTHING)},
         "events": _events(),
         "openapi.json": _get("This document", {"type": "object"}),
         "state/{system}": _get(

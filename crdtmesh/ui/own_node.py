@@ -16,9 +16,6 @@ from crdtmesh.common.durations import Duration, seconds
 from crdtmesh.edge.adapters.json_arguments import ContractTypes
 from crdtmesh.edge.grpc_api.server import Service
 from crdtmesh.edge.http_api.routes import Route
-from crdtmesh.runtime.address import ActorAddress, declared_as
-from crdtmesh.runtime.definition import StateKind
-from crdtmesh.runtime.registry.instances import Instances
 
 if TYPE_CHECKING:
     from google.protobuf.descriptor_pool import DescriptorPool
@@ -33,11 +30,8 @@ TIMEOUT_S: Final = 10.0
 class OwnPage:
     """The routes under `/mesh/` for one node, and the redirect from `/`."""
 
-    def __init__(
-        self, name: str, services: Iterable[Service], instances: Instances, types: ContractTypes | None = None
-    ) -> None:
+    def __init__(self, name: str, services: Iterable[Service], types: ContractTypes | None = None) -> None:
         self._types = types
-        self._instances = instances
         self._name = name
         self._methods = _Methods()
         for service in services:
@@ -52,16 +46,11 @@ class OwnPage:
         from crdtmesh.ui.api import MeshApi
         from crdtmesh.ui.feed import Feed, Source
 
-        sources = {self._name: Source(self._unary, self._watch, self._is_stateless, self._find_types)}
+        sources = {self._name: Source(self._unary, self._watch, self._find_types)}
         return MeshApi(sources, Feed(sources))
 
     async def _find_types(self, _: str) -> DescriptorPool | None:
         return None if self._types is None else self._types()
-
-    def _is_stateless(self, actor: tuple[str, str, str]) -> bool:
-        instances = self._instances
-        declared = instances.described(declared_as(instances.aliases.actor(ActorAddress(*actor))))
-        return declared is not None and declared.state is StateKind.NONE
 
     async def _unary(
         self, method: str, request: Any, timeout: Duration | None = None, *, metadata: Sequence[tuple[str, str]] = ()

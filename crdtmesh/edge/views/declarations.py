@@ -10,6 +10,7 @@ from typing import Any, Final, NamedTuple
 from google.protobuf.descriptor import FieldDescriptor, MethodDescriptor, ServiceDescriptor
 from google.protobuf.descriptor_pool import DescriptorPool
 
+from crdtmesh.common.sqlite_names import QUOTES_HINT
 from crdtmesh.common.sqlite_values import TOKEN, only_reads, quoted
 from crdtmesh.edge.views import dialect
 from crdtmesh.edge.views.schema import LIMIT_PARAMETER, OFFSET_PARAMETER, Table, TableSpec, ViewSpec, snake_case
@@ -116,7 +117,7 @@ def _view(database: sqlite3.Connection, tables: Sequence[TableSpec], method: Met
     except (sqlite3.Error, sqlite3.Warning, ValueError) as error:
         hint = f"; the tables are {', '.join(table.name for table in tables)}" if "no such table" in str(error) else ""
         if "no such column" in str(error) and '"' in option.query:
-            hint = "; double quotes are for names, and single quotes for text"
+            hint = f"; {QUOTES_HINT}"
         raise invalid(f"SQLite cannot compile its query as a read-only statement: {error}{hint}") from None
     fields = {name: field.name for field in method.input_type.fields for name in (snake_case(field.name), field.name)}
     names = [name for name in parameters if name not in (LIMIT_PARAMETER, OFFSET_PARAMETER)]

@@ -12,6 +12,7 @@ from typing import Final, NamedTuple
 from google.protobuf.descriptor import FieldDescriptor
 
 from crdtmesh.common.sqlite_collations import TIME_COLLATION
+from crdtmesh.common.sqlite_names import with_backticks
 from crdtmesh.common.sqlite_values import TOKEN
 from crdtmesh.edge.views.cells import TIME_COLUMN, column_type
 
@@ -56,9 +57,7 @@ def adapted(sql: str, kinds: Mapping[str, Kind]) -> str:
     for at, token in enumerate(list(tokens)):
         word = words[at]
         parameter = kinds.get(word) if word.startswith(":") else None
-        if len(token) > 1 and token.startswith('"'):  # in backticks, an unknown name is an error
-            tokens[at] = "`" + token[1:-1].replace('""', '"').replace("`", "``") + "`"
-        elif parameter == TIME or word == "current_timestamp":
+        if parameter == TIME or word == "current_timestamp":
             tokens[at] += f" {TIME_COLLATION}"
         elif words[at : at + 2] == ["datetime", "("] and (end := _closing(words, at + 1)) < len(tokens):
             tokens[end] += f" {TIME_COLLATION} "
@@ -67,7 +66,7 @@ def adapted(sql: str, kinds: Mapping[str, Kind]) -> str:
         elif parameter == LIST and words[at + 1] == "is":  # an empty list is NULL here, as an empty string is
             tokens[at] = f" nullif({token}, '[]')"
     replacements = iter(tokens)
-    return TOKEN.sub(lambda _: next(replacements), sql)
+    return with_backticks(TOKEN.sub(lambda _: next(replacements), sql))
 
 
 def quoted_as_text(sql: str, name: str, kinds: Mapping[str, Kind]) -> str | None:

@@ -112,8 +112,8 @@ class LiveCopy(OfBoth[AnyMode], Mapping[str, R], Generic[R, AnyMode]):
 
         The tables are those of `crdtmesh sql`, without `events` and `calls`: one for each template and named actor,
         with `name` and a column for each field, and `entries` for the rest. Lists and objects are JSON text. Rows have
-        the migrations and defaults of the class in `of`. Times compare by value. Decimals are text, unless the
-        copy has `numeric_decimals`. A query that may compare them as text gives one `RuntimeWarning`.
+        the migrations and defaults of the class in `of`. Times compare by value. Decimals are exact text, but
+        floats in a query that would compare them as text, or if the copy has `numeric_decimals`.
 
         Args:
             parameters: the values for `?`. They may be dates, UUIDs, decimals and enum members too.
@@ -124,9 +124,6 @@ class LiveCopy(OfBoth[AnyMode], Mapping[str, R], Generic[R, AnyMode]):
         """
         if parameters and named:
             raise TypeError("expected parameters by position or by name, got both")
-        if self._has_numeric_decimals:
-            parameters = tuple(map(_numeric, parameters))
-            named = {name: _numeric(value) for name, value in named.items()}
         cells = {name: _sql_parameter(value) for name, value in named.items()} or list(map(_sql_parameter, parameters))
         messages: list[str] = []
         rows = self._usable().tables.query(query, named or parameters, cells, messages)
@@ -293,10 +290,6 @@ class LiveCopy(OfBoth[AnyMode], Mapping[str, R], Generic[R, AnyMode]):
 
             notice = migration_notice(count, f"{self._request.system}/{self._parent}")
             warnings.warn(f"live copy: {notice}", RuntimeWarning, stacklevel=3)
-
-
-def _numeric(value: Any) -> Any:
-    return float(value) if isinstance(value, Decimal) else value
 
 
 def _sql_parameter(value: Any) -> Any:

@@ -7,11 +7,12 @@ import re
 import sqlite3
 from typing import Any, Final, NamedTuple
 
+from crdtmesh.common.sqlite_names import QUOTES_HINT, with_backticks
 from crdtmesh.common.sqlite_values import only_reads, quoted
 from crdtmesh.sdk.entries.comparisons import by_value, field_kinds
 from crdtmesh.sdk.entries.query_words import Parameters, Words
 from crdtmesh.sdk.entries.strftime import Rewriting
-from crdtmesh.sdk.entries.table import Table
+from crdtmesh.sdk.entries.table import COLUMNS_MAX, MORE, Table
 from crdtmesh.sdk.entries.tables import Tables
 from crdtmesh.sdk.entries.text_decimals import may_compare_as_text
 
@@ -23,6 +24,7 @@ MIXED_ZONES: Final = (
 # In these versions, the Bloom filter of an automatic index ignores the collation, so a join misses 9.5 = 9.50.
 _HAS_FAULTY_BLOOM_FILTER: Final = (3, 38) <= sqlite3.sqlite_version_info < (3, 42)
 
+_UNKNOWN_COLUMN: Final = "no such column: "
 _UNKNOWN_TABLE: Final = re.compile(r"no such table: (?:main\.)?(.+)", re.DOTALL)
 _USING: Final = re.compile(r"\busing\s*\([^)]*\)", re.IGNORECASE)
 _SCHEMA: Final = re.compile(r"\bpragma|\bsqlite_(?:master|schema)\b|\bdbstat\b", re.IGNORECASE)
@@ -35,29 +37,52 @@ class Prepared(NamedTuple):
     warnings: list[str]
 
 
-def prepare(tables: Tables, query: str, option: str, parameters: Parameters = (), cells: Parameters = ()) -> Prepared:
-    """Prepares a query, and may add indexes for it. An invalid query raises its error only when it runs.
+def needs_numbers(tables: Tables, query: str, parameters: Parameters = (), cells: Parameters = ()) -> bool:
+    """Whether a query may compare these tables' decimals as text, and so must run on tables with numeric decimals.
 
-    Args:
-        option: how the user turns on numeric decimals.
-        cells: the parameters as SQLite takes them.
+    Takes and raises what `prepare` does.
+    """
+    if tables.has_numeric_decimals:
+        return False
+    words = Words(query)
+    values = parameters.values() if isinstance(parameters, dict) else parameters
+    texts = [value for value in values if isinstance(value, str)]
+    return any(
+        may_compare_as_text(words, column, shape, texts)
+        for table, columns in _read_columns(tables, query, cells).items()
+        for column in columns
+        for shape in table.shapes_of(column)
+    )
+
+
+def prepare(tables: Tables, query: str, parameters: Parameters = (), cells: Parameters = ()) -> Prepared:
+    """Prepares a query, and may add indexes for it. `cells` are the parameters as SQLite takes them.
+
+    Raises:
+        sqlite3.OperationalError: a name is no column, even if it is in double quotes. Other errors come when it runs.
     """
     database, words = tables.database, Words(query)
     database.execute("PRAGMA automatic_index = ON")
-    columns: dict[str, set[str]] = {}
-    _explain(database, query, cells, columns)
-    read = {table: columns[table.name.casefold()] for table in tables.all if table.name.casefold() in columns}
+    read = _read_columns(tables, query, cells)
     warnings = [warning for table in read for warning in table.warnings()]
-    if not tables.has_numeric_decimals and (risky := _risky_columns(words, read, parameters)):
-        warnings.append(f"the decimals in {', '.join(risky)} are text, and may compare as text here; use {option}")
     formatted = Rewriting(words, words.parameters(parameters), field_kinds(read))
     warnings += sorted(formatted.warnings)
     text = by_value(query, words, read, parameters, formatted, has_numeric_decimals=tables.has_numeric_decimals)
-    if _HAS_FAULTY_BLOOM_FILTER:
+    if _HAS_FAULTY_BLOOM_FILTER or (text != query and '"' in text):  # a quoted name may be that of an annotated column
         program = _explain(database, text, cells, {})
-        if any(opcode == "OpenAutoindex" and "crdtmesh_" in str(operands) for _, opcode, *operands in program):
+        if _HAS_FAULTY_BLOOM_FILTER and any(row[1] == "OpenAutoindex" and "crdtmesh_" in str(row) for row in program):
             _replace_automatic_indexes(database, _with_join_columns(tables, words, read))
     return Prepared(text, warnings)
+
+
+def column_hints(tables: Tables, query: str, error: Exception) -> list[str]:
+    """Returns the likely causes of an error that names an unknown column."""
+    name = str(error).removeprefix(_UNKNOWN_COLUMN)
+    if name == str(error):
+        return []
+    full = [table.name for table in tables.all if len(table.columns) >= COLUMNS_MAX]
+    hints = [f"{table} has its fields beyond the first {COLUMNS_MAX} in the column {MORE}" for table in full]
+    return [*hints, QUOTES_HINT] if quoted(name) in query else hints
 
 
 def table_names(query: str) -> set[str] | None:
@@ -100,8 +125,19 @@ def decimal_results(database: sqlite3.Connection, query: str, count: int) -> set
         return set()
 
 
+def _read_columns(tables: Tables, query: str, cells: Parameters) -> dict[Table, set[str]]:
+    """Returns the columns that a query reads, by table. Raises as `_explain` does."""
+    columns: dict[str, set[str]] = {}
+    _explain(tables.database, query, cells, columns)
+    return {table: columns[table.name.casefold()] for table in tables.all if table.name.casefold() in columns}
+
+
 def _explain(database: sqlite3.Connection, query: str, cells: Parameters, columns: dict[str, set[str]]) -> list[Any]:
-    """Returns a query's byte code, and adds the columns that it reads to `columns`, by casefolded table."""
+    """Returns a query's byte code, and adds the columns that it reads to `columns`, by casefolded table.
+
+    Raises:
+        sqlite3.OperationalError: a name is no column. For any other invalid query, there is no byte code.
+    """
 
     def authorize(action: int, table: str | None, column: str | None, *_: str | None) -> int:
         if action == sqlite3.SQLITE_READ and table:
@@ -110,22 +146,13 @@ def _explain(database: sqlite3.Connection, query: str, cells: Parameters, column
 
     database.set_authorizer(authorize)
     try:
-        return database.execute(f"EXPLAIN {query}", cells).fetchall()
-    except sqlite3.Error:
+        return database.execute(f"EXPLAIN {with_backticks(query)}", cells).fetchall()
+    except sqlite3.Error as error:
+        if str(error).startswith(_UNKNOWN_COLUMN):
+            raise
         return []
     finally:
         database.set_authorizer(None)
-
-
-def _risky_columns(words: Words, read: dict[Table, set[str]], parameters: Parameters) -> list[str]:
-    values = parameters.values() if isinstance(parameters, dict) else parameters
-    texts = [value for value in values if isinstance(value, str)]
-    return [
-        f"{table.name}.{column}"
-        for table, columns in read.items()
-        for column in sorted(columns)
-        if any(may_compare_as_text(words, column, shape, texts) for shape in table.shapes_of(column))
-    ]
 
 
 def _with_join_columns(tables: Tables, words: Words, read: dict[Table, set[str]]) -> dict[Table, set[str]]:

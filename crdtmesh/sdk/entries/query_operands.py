@@ -112,8 +112,27 @@ class Operands:
 
     def results(self, span: Span) -> list[list[Span]]:
         """Returns the result columns of each `SELECT` of a subquery in parentheses."""
-        positions = self._positions(span.first + 1, span.last) if self._is_group(span) else ()
-        return [list(self._columns_after(at)) for at in positions if self._words[at] == "select"]
+        return self.selects(span.first + 1, span.last) if self._is_group(span) else []
+
+    def selects(self, first: int, end: int) -> list[list[Span]]:
+        """Returns the result columns of each `SELECT` between two positions, without those in parentheses."""
+        return [list(self._columns_after(at)) for at in self._positions(first, end) if self._words[at] == "select"]
+
+    def groups(self) -> list[Span]:
+        """Returns each pair of parentheses and each `CASE`, inner ones first."""
+        return [Span(*pair) for pair in self._closing.items()]
+
+    def branches(self, case: Span) -> list[Span]:
+        """Returns the operands after each `THEN` and the `ELSE` of a `CASE`."""
+        starts = (at + 1 for at in self._positions(case.first + 1, case.last) if self._words[at] in ("then", "else"))
+        return [operand for at in starts if (operand := self.operand_at(at)) is not None]
+
+    def end_of_call(self, closing: int) -> int:
+        """Returns the last position of a function call, after its `FILTER` and `OVER`."""
+        for clause in ("filter", "over"):
+            if self._words[closing + 1] == clause:
+                closing = self._closing.get(closing + 2, closing + 2)
+        return closing
 
     def _is_group(self, span: Span) -> bool:
         return self._words[span.first] == "(" and self._closing.get(span.first) == span.last

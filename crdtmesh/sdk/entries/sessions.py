@@ -79,5 +79,5 @@ async def _seen(call: Coroutine[Any, Any, Any], session: Session, system: str) -
 
 
 def _shard_of(token: str) -> str:
-    """Returns the shard of a session token, SHARD-DISK.TOKEN. Tokens from version 0.1.0 have no DISK part."""
+    """Returns the shard of a session token, SHARD-DISK.TOKEN."""
     return token.partition(".")[0].partition("-")[0]

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import contextlib
-import datetime as dt
 import json
 import re
 import sqlite3
 from collections.abc import Collection, Mapping, Sequence
+from functools import partial
 from typing import Any, Final, NamedTuple
 
 from crdtmesh.common.sqlite_collations import DECIMAL_COLLATION, TIME_COLLATION
@@ -15,8 +15,8 @@ from crdtmesh.common.sqlite_values import quoted, scalar_cell, well_formed
 from crdtmesh.common.state_formats import DECIMAL, TIME, Shape, StateFormat
 from crdtmesh.common.terminal_text import json_text
 from crdtmesh.crdts.errors import CrdtError
+from crdtmesh.sdk.entries.conversions import as_number, converted, in_utc
 from crdtmesh.sdk.entries.json_values import payload_json, shown
-from crdtmesh.sdk.entries.numeric_decimals import NumericDecimals
 from crdtmesh.sdk.entries.read_values import JsonState
 
 # A state may be a map with a key for each user. SQLite allows 2,000 columns, but wide rows are slower to read.
@@ -32,6 +32,7 @@ OWN: Final = "/* crdtmesh mirror */"
 """Marks the definitions of the mirror's own tables and views."""
 
 _COLLATED_TYPES: Final = {DECIMAL: f" TEXT {DECIMAL_COLLATION}", TIME: f" TEXT {TIME_COLLATION}"}
+# stored data: in a mirror of 1.0.0, a decimal column may be NUMERIC
 _ANY_TYPE: Final = "|".join(map(re.escape, (*_COLLATED_TYPES.values(), " NUMERIC", " REAL")))
 
 
@@ -39,22 +40,19 @@ class ValueRules(NamedTuple):
     """How the tables of one database store decimals and times. By default they keep their text.
 
     Attributes:
-        has_collations: collations compare the texts by value. Other programs that read a file lack them.
-        converts: decimal columns are numeric, and time columns are in UTC.
+        is_file: other programs read the tables, and lack the collations that compare texts by value. Times are in UTC,
+            and a column whose decimals lose digits as numbers has a twin with their texts.
         has_numeric_decimals: all decimals are floats, also within JSON.
     """
 
-    has_collations: bool
-    converts: bool
+    is_file: bool
     has_numeric_decimals: bool
 
     def column_type(self, kind: str) -> str:
         """Returns what follows the name in the definition of a column with this `Shape.kind`."""
         if kind == DECIMAL and self.has_numeric_decimals:
             return " REAL"
-        if self.converts:
-            return " NUMERIC" if kind == DECIMAL else ""
-        return _COLLATED_TYPES.get(kind, "") if self.has_collations else ""
+        return "" if self.is_file else _COLLATED_TYPES.get(kind, "")
 
 
 class Table:
@@ -69,7 +67,8 @@ class Table:
         self.name = name
         self.formats: Sequence[StateFormat] = ()
         self._rules = rules
-        self._decimals = NumericDecimals()
+        self._first_rounded = ""
+        self._twins: dict[str, str] = {}
         self._has_json_states = False
         self._message_type: Any = None
         self._timestamps: set[str] = set()
@@ -92,6 +91,11 @@ class Table:
         self._kinds = {field: self._kind_of(field) for field in self.columns}
         self._retype()
 
+    @property
+    def time_columns(self) -> list[str]:
+        """The columns that hold times."""
+        return [column for field, column in self.columns.items() if self._kinds[field] == TIME]
+
     def shapes_of(self, column: str) -> list[Shape]:
         """Returns what the formats say about the values in a column."""
         shapes = [member for each in self.formats for member in each.shape.members]
@@ -105,8 +109,9 @@ class Table:
         """Returns where the conversion of decimals to numbers has fallen short."""
         if self._has_json_states and not self.formats:
             return [f"no running host declares the types of {self.name}, so any decimals in it are text"]
-        if text := self._decimals.first_rounded:
-            return [f"a decimal in {self.name} loses digits as a number: {text:.64} becomes {float(text)}"]
+        if text := self._first_rounded:
+            exact = f"; the exact text is in {', '.join(self._twins.values())}" if self._twins else ""
+            return [f"a decimal in {self.name} loses digits as a number: {text:.64} becomes {float(text)}{exact}"]
         return []
 
     def _kind_of(self, field: str) -> str:
@@ -140,19 +145,25 @@ class Table:
 
     def put(self, key: tuple[str, ...], value: Any) -> None:
         """Inserts or updates the row of a value."""
+        stored, rounded = value, list[str]()
         if self._rules.has_numeric_decimals:
             self._has_json_states |= isinstance(value, JsonState)
             for each in self.formats:
-                value = self._decimals.converted(value, [each.shape])
+                value = converted(value, [each.shape], DECIMAL, partial(as_number, rounded))
+            self._first_rounded = self._first_rounded or next(iter(rounded), "")
+        if self._rules.is_file:
+            for each in self.formats:
+                value = converted(value, [each.shape], TIME, in_utc)
         fields = _fields(value)
         if (descriptor := getattr(value, "DESCRIPTOR", self._message_type)) is not self._message_type:
             self._message_type = descriptor
             self._timestamps = set(filter(None, map(_timestamp_name, descriptor.fields)))
             self.set_formats(self.formats)
-        if self._rules.converts and self.formats:
-            fields = {name: _in_utc(item) if self._kind_of(name) == TIME else item for name, item in fields.items()}
+        if self._rules.is_file and self._timestamps:
+            fields = {name: in_utc(item) if name in self._timestamps else item for name, item in fields.items()}
+        needs_twins = bool(rounded) and self._rules.is_file
         known = self._statements.get(tuple(fields))
-        if known is not None:
+        if known is not None and not needs_twins:
             self._database.execute(known, (*key, *map(_cell, fields.values())))
             return
         cells: dict[str, Any] = dict(zip(self.keys, key, strict=True))
@@ -167,16 +178,33 @@ class Table:
                 self._has_more = True
                 self._add(MORE)
             cells[MORE] = _cell(more)
+        if needs_twins:
+            cells |= self._twin_cells(_fields(stored), cells, rounded)
         statement = self._upsert(cells)
         self._database.execute(statement, [*cells.values()])
-        if not more:
+        if not more and not needs_twins:
             if len(self._statements) == _SHAPES_MAX:
                 self._statements.clear()
             self._statements[tuple(fields)] = statement
 
+    def _twin_cells(self, stored: Mapping[str, Any], cells: Mapping[str, Any], rounded: list[str]) -> dict[str, Any]:
+        """Returns the stored text of each of a row's cells that has lost digits, by its twin column."""
+        texts = {self.columns[field]: _cell(item) for field, item in stored.items() if field in self.columns}
+        if MORE in cells:
+            texts[MORE] = _cell({field: item for field, item in stored.items() if field not in self.columns})
+        lost, found = set(rounded), {}
+        for column, text in texts.items():
+            if text != cells[column] and not lost.isdisjoint(str(text).split('"')):  # the cell, or a string in its JSON
+                twin = self._twins.get(column) or free_name(f"{column}_text", self._taken)
+                if column in self._twins or self._add(twin):
+                    self._twins[column] = twin
+                    self._taken.add(twin.casefold())
+                    found[twin] = text
+        return found
+
     def _upsert(self, columns: Collection[str]) -> str:
         """Returns an upsert. REPLACE would bypass a reader's triggers, and delete rows to satisfy its unique index."""
-        updated = [quoted(each) for each in (*self.columns.values(), *[MORE] * self._has_more)]
+        updated = [quoted(each) for each in (*self.columns.values(), *self._twins.values(), *[MORE] * self._has_more)]
         action = "UPDATE SET " + ", ".join(f"{each} = excluded.{each}" for each in updated) if updated else "NOTHING"
         names, places = ", ".join(map(quoted, columns)), ", ".join("?" * len(columns))
         conflict = f"ON CONFLICT ({', '.join(self.keys)}) DO {action}"
@@ -224,14 +252,6 @@ def free_name(name: str, taken: Collection[str]) -> str:
 def _timestamp_name(field: Any) -> str:
     is_timestamp = field.message_type is not None and field.message_type.full_name == "google.protobuf.Timestamp"
     return str(field.name) if is_timestamp and not field.is_repeated else ""
-
-
-def _in_utc(value: Any) -> Any:
-    """Converts a date and time with an offset to UTC, so that it sorts as text. Returns any other value unchanged."""
-    with contextlib.suppress(TypeError, ValueError, OverflowError):
-        if (time := dt.datetime.fromisoformat(value)).utcoffset():
-            return time.astimezone(dt.UTC).isoformat()
-    return value
 
 
 def _fields(value: Any) -> Mapping[str, Any]:

@@ -1,7 +1,7 @@
 """Decides whether a query may compare a decimal as text.
 
 A column's collation makes its decimals compare by value, but most expressions lose it. So a few uses are known to be
-right, and every other use gets a warning.
+right, and a query with any other use runs on numbers.
 """
 
 from __future__ import annotations
