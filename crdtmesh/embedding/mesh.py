@@ -13,7 +13,6 @@ processes on this machine that use its name, and exits ten seconds after the las
 from __future__ import annotations
 
 import asyncio
-import logging
 import os
 from datetime import timedelta
 from types import TracebackType

@@ -98,7 +98,7 @@ class Endpoints:
             types=types,
             as_bytes=partial(_as_bytes, types),
         )
-        self._page = OwnPage(config.name, services, engine.runtime.instances, types)
+        self._page = OwnPage(config.name, services, types)
         self.grpc = self._platform.grpc_server(
             services,
             on_rejected=engine.client_rejected,

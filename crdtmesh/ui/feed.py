@@ -30,7 +30,6 @@ from crdtmesh.sdk.entries.json_values import plain_json
 from crdtmesh.sdk.entries.message_fields import FindTypes, MessageFields, no_types
 from crdtmesh.sdk.errors import CallError, InvalidRequest, LimitReached
 from crdtmesh.sdk.state import StateClient
-from crdtmesh.sdk.transport.refs import ActorRef
 from crdtmesh.sdk.transport.unary import Unary
 from crdtmesh.ui import views
 

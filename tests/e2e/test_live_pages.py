@@ -37,7 +37,7 @@ async def start_board(nodes: Nodes, tmp_path, monkeypatch, *, is_concurrent):
     actor = saved_as("board.py").replace("concurrent=True", f"concurrent={is_concurrent}")
     (tmp_path / "board.py").write_text(actor + MARKS_EXIT)
     monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=":")
-    flags = ("--protos", str(tmp_path / "protos"), "--strict-contracts", "--system", "shop", "--actors", "board:system")
+    flags = ("--protos", str(tmp_path / "protos"), "--system", "shop", "--actors", "board:system")
     node = await nodes.start("a", *flags, "--drain-timeout-s", "60")  # so that waiting for a stream fails the test
     assert await eventually(lambda: hosted([node]))
     return node

@@ -14,6 +14,7 @@ from aiohttp import ClientResponse, ClientSession
 from openapi_spec_validator import validate
 from yarl import URL
 
+from crdtmesh.wire.gen.spawn.actors.protocol_pb2 import InvocationRequest
 from tests.e2e.cli import eventually
 from tests.e2e.conftest import Nodes
 
@@ -283,3 +284,28 @@ async def test_openapi_document_lists_the_actions_of_a_host(api: Api) -> None:
 
     validate(document)
     assert "post" in document["paths"]["/mesh/v1/actors/test/echo/echo"]
+
+
+@pytest.mark.parametrize(
+    "path",
+    [
+        "/mesh/v1/state/shop/M%FCller",
+        "/mesh/v1/state/shop?key=M%FCller",
+        "/mesh/v1/state/shop/%ED%A0%80",
+        "/mesh/v1/actors?name=M%FCller",  # the contract's path
+        "/mesh/y/shop/M%FCller",
+    ],
+)
+async def test_url_that_is_not_utf_8_is_refused(api: Api, path: str) -> None:
+    # Decoding would give Müller and Möller in Latin-1 the same name.
+    headers = {"Connection": "Upgrade", "Upgrade": "websocket"} if path.startswith("/mesh/y/") else {}
+    async with api.session.get(URL(f"http://{api.address}{path}", encoded=True), headers=headers) as response:
+        assert 400 == response.status
+        assert "a URL in UTF-8 expected" in await response.text()
+
+
+async def test_spawn_route_accepts_a_path_that_is_not_utf_8(api: Api) -> None:
+    request = InvocationRequest(system={"name": "test"}, actor={"id": {"name": "echo"}}, action_name="echo")
+    url = URL(f"http://{api.address}/api/v1/system/test/actors/100%FC/invoke", encoded=True)
+    async with api.session.post(url, data=request.SerializeToString()) as response:
+        assert 200 == response.status

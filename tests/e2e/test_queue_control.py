@@ -81,8 +81,8 @@ async def test_operator_pauses_and_drops_jobs_while_a_node_is_down(three):
 
     assert 2 == (await calls("drop", "--system", "post", "--actor", "", "--phase", "waiting")).code
     assert 2 == (await calls("drop", "--phase", "waiting")).code
-    dead = await calls("drop", "--system", "post", "--actor", "")
-    assert "--actor is empty" in dead.err
+    assert "--actor is empty" in (await calls("drop", "--system", "post", "--actor", "")).err
+    dead = await calls("drop", "--system", "post")
     assert dead.out.startswith("dropped 0\nalso matching: 140 waiting;")
     assert "5 of 140" in (await calls("list", "--phase", "waiting", "--limit", "5")).err
     for selection in ((), ("--phase", "waiting")):

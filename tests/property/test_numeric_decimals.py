@@ -100,7 +100,8 @@ def test_numeric_decimals_give_the_results_of_numeric_columns(bills, query):
 
 
 @given(BILLS, QUERIES)
-def test_decimals_as_text_give_those_results_or_a_warning(bills, query):
+def test_decimals_give_those_results_by_default(bills, query):
     rows, warnings = rows_and_warnings(bills, query)
 
-    assert warnings or as_numbers(expected_rows(bills, query)) == as_numbers(rows)
+    assert as_numbers(expected_rows(bills, query)) == as_numbers(rows)
+    assert [] == warnings

@@ -119,7 +119,7 @@ def test_query_has_the_rows_and_columns_of_sqlite_with_explicit_casts(tables, co
     written, explicit = filled(query.replace("{rows}", rows.format(part)), condition, same(value))
     database = tables.database
 
-    text, warnings = queries.prepare(tables, written, "", PARAMETERS, PARAMETERS)
+    text, warnings = queries.prepare(tables, written, PARAMETERS, PARAMETERS)
 
     assert [] == warnings
     assert database.execute(explicit, PARAMETERS).fetchall() == database.execute(text, PARAMETERS).fetchall()
@@ -138,7 +138,7 @@ def test_query_has_the_rows_and_columns_of_sqlite_with_explicit_casts(tables, co
     ],
 )
 def test_form_that_cannot_be_converted_warns(tables, condition):
-    (warning,) = queries.prepare(tables, f"SELECT name FROM sale WHERE {condition}", "").warnings
+    (warning,) = queries.prepare(tables, f"SELECT name FROM sale WHERE {condition}").warnings
 
     assert "CAST" in warning
 
@@ -154,7 +154,7 @@ def test_form_that_cannot_be_converted_warns(tables, condition):
     ],
 )
 def test_mixed_lists_and_positional_parameters_find_their_rows(tables, condition, parameters, count):
-    text, warnings = queries.prepare(tables, f"SELECT count(*) FROM sale WHERE {condition}", "", parameters, parameters)
+    text, warnings = queries.prepare(tables, f"SELECT count(*) FROM sale WHERE {condition}", parameters, parameters)
 
     assert ([(count,)], []) == (tables.database.execute(text, parameters).fetchall(), warnings)
 
@@ -178,7 +178,7 @@ def test_seconds_compare_as_numbers_with_each_other_and_as_text_with_other_text(
     query = f"SELECT count(*) FROM (SELECT *, strftime('%s', at) AS seconds FROM sale) sale WHERE {condition}"
     parameters = {"since": "2000-01-01", "format": "%s"}
 
-    text, warnings = queries.prepare(tables, query, "", parameters, parameters)
+    text, warnings = queries.prepare(tables, query, parameters, parameters)
 
     assert [] == warnings
     assert [(count,)] == tables.database.execute(text, parameters).fetchall()

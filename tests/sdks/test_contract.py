@@ -65,7 +65,7 @@ async def test_sdk_serves_the_contract(host, request, files, tmp_path):
     async with contextlib.AsyncExitStack() as exits, asyncio.timeout(180):
         nodes = Nodes(tmp_path)
         exits.push_async_callback(nodes.kill)
-        node = await nodes.start("north", "--protos", str(CONTRACT), "--system", "lab", "--strict-contracts")
+        node = await nodes.start("north", "--protos", str(CONTRACT), "--system", "lab")
         client = await exits.enter_async_context(Client(node.grpc))
         process = await asyncio.create_subprocess_exec(*command, node.grpc, cwd=tmp_path)
         exits.push_async_callback(process.wait)

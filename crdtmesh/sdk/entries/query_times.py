@@ -67,7 +67,9 @@ class _Times:
             for group in groups:
                 self._visit(group, is_table=group.first in tables)
             self._names.update(name for name, span in definitions if self._returns_time(span))
-        self._ends.update(at for at in range(len(words.all)) if words[at - 1] == "->>" and self._selects_time(at, at - 2))
+        self._ends.update(
+            at for at in range(len(words.all)) if words[at - 1] == "->>" and self._selects_time(at, at - 2)
+        )
         self._visit_compound(operands.selects(0, len(words.all)))
         for operand, others, is_in_query in operands.comparisons():
             # `IN` with a list uses only the collation of its left operand.

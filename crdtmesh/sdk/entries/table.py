@@ -32,7 +32,7 @@ OWN: Final = "/* crdtmesh mirror */"
 """Marks the definitions of the mirror's own tables and views."""
 
 _COLLATED_TYPES: Final = {DECIMAL: f" TEXT {DECIMAL_COLLATION}", TIME: f" TEXT {TIME_COLLATION}"}
-# stored data: in a mirror of 1.0.0, a decimal column may be NUMERIC
+# stored data: in a mirror that 1.0.0 wrote with `--by-value`, a decimal column is NUMERIC
 _ANY_TYPE: Final = "|".join(map(re.escape, (*_COLLATED_TYPES.values(), " NUMERIC", " REAL")))
 
 

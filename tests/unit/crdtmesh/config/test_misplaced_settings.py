@@ -1,34 +1,55 @@
-"""A setting below a table gives a warning, and the node's settings stay as they were."""
+"""Settings below a table, and settings and options that no longer exist, are refused with the remedy."""
 
 import pytest
 from click.testing import CliRunner
 
 from crdtmesh.cli.main import cli
-from crdtmesh.config.misplaced_settings import misplaced_settings
+from crdtmesh.config.sources import load
+from crdtmesh.errors import ConfigError
+
+
+@pytest.fixture
+def file(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    return tmp_path / "crdtmesh.toml"
 
 
 @pytest.mark.parametrize("table", ["ttl", "ttl.shop", "durability", "types", "remote"])
-def test_setting_below_a_table_is_named_with_that_table(tmp_path, table):
-    file = tmp_path / "crdtmesh.toml"
-    file.write_text(f'name = "north"\n[{table}]\n"draft-?" = "7d"\nexpected_nodes = 3\n', encoding="utf-8-sig")
+@pytest.mark.parametrize("line", ["expected_nodes = 3", "votes = false", 'join = ["north"]'])
+def test_setting_below_a_table_is_refused_with_that_table(file, table, line):
+    file.write_text(f'name = "north"\n[{table}]\n"draft-?" = "7d"\n{line}\n', encoding="utf-8-sig")
 
-    (warning,) = misplaced_settings(file)
-
-    assert f"expected_nodes is below [{table}]" in warning
-
-
-def test_system_with_the_name_of_a_setting_gives_no_warning(tmp_path):
-    (tmp_path / "crdtmesh.toml").write_text('expected_nodes = 3\n[ttl.store]\n"cart/*" = "7d"\n')
-
-    assert [] == misplaced_settings(tmp_path / "crdtmesh.toml")
+    with pytest.raises(ConfigError, match=rf"{line.split()[0]} is below \[{table}\].*before the first table"):
+        load(file=file, environment={}, flags={})
 
 
-def test_command_warns_and_still_succeeds(tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
-    (tmp_path / "crdtmesh.toml").write_text("[ttl]\nexpected_nodes = 3\n")
+@pytest.mark.parametrize(
+    "text",
+    ['[ttl.store]\n"cart/*" = "7d"', '[types]\nvotes = "PNCounter"', '[ttl]\nname = "7d"', '[ttl]\njoin = "7d"'],
+)
+def test_key_or_system_may_have_the_name_of_a_setting(file, text):
+    file.write_text(f"expected_nodes = 3\n{text}\n")
 
-    result = CliRunner().invoke(cli, ["config", "show"])
+    config = load(file=file, environment={}, flags={})
 
-    assert 0 == result.exit_code
-    assert 'ttl = ["expected_nodes=3"]' in result.stdout
-    assert "expected_nodes is below [ttl]" in result.stderr
+    assert 1 == len(config.ttl + config.types)
+
+
+@pytest.mark.parametrize(
+    ("line", "text", "variables"),
+    [
+        ("config show", "strict_contracts = true", {}),
+        ("config show", "", {"CRDTMESH_STRICT_CONTRACTS": "true"}),
+        ("config show --strict-contracts", "", {}),
+        ("up --strict-contracts", "", {}),
+        ("mirror shop/ shop.sqlite --by-value", "", {}),
+        ("mirror shop/ shop.sqlite --numeric-decimals", "", {}),
+    ],
+)
+def test_error_of_a_removed_option_says_to_remove_it(file, line, text, variables):
+    file.write_text(text)
+
+    result = CliRunner().invoke(cli, line.split(), env=variables)
+
+    assert 2 == result.exit_code
+    assert "; remove it" in result.stderr

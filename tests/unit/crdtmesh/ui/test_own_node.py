@@ -6,12 +6,10 @@ from typing import Any
 
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.edge.grpc_api.server import Service
-from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.sdk.state import StateClient
 from crdtmesh.ui.own_node import OwnPage
 from crdtmesh.wire import values
 from crdtmesh.wire.gen.crdtmesh.v1 import state_pb2, state_pb2_grpc
-from tests.unit.crdtmesh.runtime.mesh import ECHO, SYSTEM, Node, definition
 
 
 class Asked(state_pb2_grpc.StateServicer):
@@ -32,20 +30,10 @@ class Asked(state_pb2_grpc.StateServicer):
 async def test_states_are_read_and_changed_without_a_connection() -> None:
     asked = Asked()
     service = Service("crdtmesh.v1.State", lambda server: state_pb2_grpc.add_StateServicer_to_server(asked, server))
-    state = StateClient(OwnPage("a", [service], Node().runtime.instances)._unary)
+    state = StateClient(OwnPage("a", [service])._unary)
 
     assert (True, 5) == await state.update("shops", "milk", "PNCounter", Operation("increment", (5,)))
     entry = await state.get("shops", "bread", "PNCounter")
     assert entry is not None
     assert 5 == entry.value
     assert ["milk", "bread"] == asked.keys
-
-
-def test_only_an_actor_declared_without_a_state_counts_as_stateless() -> None:
-    node, stock = Node(), ActorAddress(SYSTEM, "stock")
-    node.connect(definition(ECHO), definition(stock, "PNCounter"))
-    page = OwnPage("a", [], node.runtime.instances)
-
-    assert page._is_stateless(ECHO)
-    assert not page._is_stateless(stock)
-    assert not page._is_stateless(ActorAddress(SYSTEM, "unknown"))

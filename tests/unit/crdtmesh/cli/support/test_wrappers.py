@@ -24,11 +24,10 @@ def test_unknown_option_before_the_program_is_refused(command, line):
 
 def test_option_without_its_value_is_refused(command):
     with pytest.raises(click.BadOptionUsage, match="--ttl"):
-        command.make_context("", ["job", "true", "--ttl"])
+        command.make_context("", ["job", "--ttl"])
 
 
-def test_own_option_after_the_program_is_taken_with_a_warning(command, capsys):
-    parsed = command.make_context("", ["job", "git", "log", "--format", "json", "-3"]).params
-
-    assert ("json", ("git", "log", "-3")) == (parsed["output"], parsed["command_line"])
-    assert f"--format was taken as an option of crdtmesh {command.name}" in capsys.readouterr().err
+@pytest.mark.parametrize("line", ["job git log --format json -3", "job echo --ttl=9s", "job true --ttl"])
+def test_own_option_after_the_program_is_refused(command, line):
+    with pytest.raises(click.UsageError, match=f"is an option of crdtmesh {command.name}, but follows the command"):
+        command.make_context("", line.split())

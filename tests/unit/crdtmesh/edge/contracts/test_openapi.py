@@ -170,7 +170,7 @@ def test_schema_allows_the_response_for_an_unset_response_body(tmp_path: Path) -
     schema = found["paths"]["/seat"]["get"]["responses"]["200"]["content"]["application/json"]["schema"]
 
     validate(found)
-    response = json.loads(files.write(files.bindings[0], "x/Place", b"").body)
+    response = json.loads(files.write(files.bindings[0], b"").body)
     jsonschema.validate(response, {**schema, "components": found["components"]})
 
 

@@ -16,7 +16,7 @@ from crdtmesh.edge.contracts.fields import put_text
 from crdtmesh.edge.contracts.proto_files import read_protos
 from crdtmesh.edge.contracts.transcoding import SIZE_BYTES_MAX, Transcoding, Unreadable
 from crdtmesh.errors import ConfigError
-from crdtmesh.wire.payloads import JSON_TYPE_URL, encode
+from crdtmesh.wire.payloads import JSON_TYPE_URL
 
 SHOP = """
 syntax = "proto3";
@@ -156,21 +156,22 @@ def test_request_with_too_many_objects_is_refused(shop: Transcoding) -> None:
     with pytest.raises(Unreadable, match="at most"):
         asked(shop, "POST", "/v1/orders:add", b"[" + b"{}," * (SIZE_BYTES_MAX // 3) + b"{}]")
     with pytest.raises(Unreadable, match="exceeds the JSON limit"):
-        shop.write(shop.bindings[0], "type.googleapis.com/shop.Answer", b"\x0a\x00" * (SIZE_BYTES_MAX // 2 + 1))
+        shop.write(shop.bindings[0], b"\x0a\x00" * (SIZE_BYTES_MAX // 2 + 1))
 
 
 def test_an_answer_nested_beyond_the_stack_is_refused(shop: Transcoding) -> None:
     nested = Any_()
     for _ in range(2_000):
         nested = Any_(type_url="a/google.protobuf.Any", value=nested.SerializeToString())
+    answer = Any_(value=nested.SerializeToString())  # `Answer.more` has the number of `Any.value`
 
-    with pytest.raises(Unreadable, match=r"google\.protobuf\.Any"):
-        shop.write(shop.bindings[0], nested.type_url, nested.value)
+    with pytest.raises(Unreadable, match=r"is not a shop\.Answer: .*recursion"):
+        shop.write(shop.bindings[0], answer.SerializeToString())
 
 
 def test_invalid_json_is_refused(shop: Transcoding) -> None:
     with pytest.raises(Unreadable, match="JSONType"):
-        shop.write(shop.bindings[0], JSON_TYPE_URL, b"\x0a\x01{")
+        shop.serialized(shop.bindings[0].method.output_type, JSON_TYPE_URL, b"\x0a\x01{")
 
 
 def test_unsupported_options_of_a_method_are_recorded(shop: Transcoding) -> None:
@@ -204,18 +205,18 @@ def test_the_field_that_names_an_instance_is_known(shop: Transcoding) -> None:
     assert ("id",) == shop.instance_field(find).path
 
 
-def test_an_answer_is_written_by_its_own_type(shop: Transcoding) -> None:
+def test_an_answer_is_written_as_the_declared_message(shop: Transcoding) -> None:
     named = {each.method.name: each for each in shop.bindings}
     add, move, tags = named["Add"], named["Move"], named["Tags"]
     answer = b"\x0a\x05\x0a\x03\xc3\xb67"  # Answer(order=Order(id="ö7"))
 
-    assert {"order": {"id": "ö7"}} == json.loads(shop.write(add, "type.googleapis.com/shop.Answer", answer).body)
-    assert {"id": "ö7"} == json.loads(shop.write(move, "type.googleapis.com/shop.Answer", answer).body)
-    assert {"id": "7"} == json.loads(shop.write(move, "type.googleapis.com/shop.Order", b"\x0a\x017").body)
-    assert [] == json.loads(shop.write(tags, "type.googleapis.com/shop.Order", b"").body)
-    assert {"a": 1} == json.loads(shop.write(add, *encode({"a": 1})).body)
+    assert {"order": {"id": "ö7"}} == json.loads(shop.write(add, answer).body)
+    assert {"id": "ö7"} == json.loads(shop.write(move, answer).body)
+    assert [] == json.loads(shop.write(tags, b"").body)
     with pytest.raises(Unreadable, match=r"shop\.Answer"):
-        shop.write(add, "type.googleapis.com/shop.Answer", b"\xff")
+        shop.write(add, b"\xff")
+    with pytest.raises(Unreadable, match=r"shop\.Answer expected"):
+        shop.serialized(move.method.output_type, "type.googleapis.com/shop.Order", b"\x0a\x017")
 
 
 @pytest.mark.parametrize(

@@ -10,7 +10,6 @@ from google.protobuf.message_factory import GetMessageClass
 
 from crdtmesh.edge.contracts.contract_call import Answer, ContractCall
 from crdtmesh.edge.contracts.proto_files import read_protos
-from crdtmesh.edge.contracts.strictness import Strictness
 from crdtmesh.edge.contracts.transcoding import Transcoding
 from crdtmesh.edge.http_api.contracts import _serve_stream
 
@@ -42,7 +41,7 @@ async def test_raw_chunks_are_sent_unchanged_whatever_their_content_type(files: 
             body = GetMessageClass(kind)(content_type=content_type, data=chunk)
             yield Answer(f"type.googleapis.com/{kind.full_name}", body.SerializeToString())
 
-    contracts = Mock(transcoding=files, answers=answers, strictness=Strictness(is_on=False))
+    contracts = Mock(transcoding=files, answers=answers)
     request = Mock(headers={}, method="GET")
     reply = await _serve_stream(contracts, binding, Mock(), ContractCall(), request, lambda: 0)
 

@@ -7,7 +7,6 @@ import pytest
 
 from crdtmesh.edge.contracts.contract_call import Answer, ContractCall
 from crdtmesh.edge.contracts.proto_files import read_protos
-from crdtmesh.edge.contracts.strictness import Strictness
 from crdtmesh.edge.contracts.transcoding import Transcoding
 from crdtmesh.edge.http_api import keepalives
 from crdtmesh.edge.http_api.contracts import _serve_stream
@@ -33,7 +32,7 @@ class Bell:
     """A stream whose answers the test puts into a queue."""
 
     def __init__(self, transcoding):
-        self.transcoding, self.strictness = transcoding, Strictness(is_on=False)
+        self.transcoding = transcoding
         self.queue = asyncio.Queue()
         self.is_closed = False
 

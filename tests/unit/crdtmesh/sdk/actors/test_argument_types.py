@@ -17,6 +17,7 @@ import pydantic
 import pytest
 
 from crdtmesh.cli.support.values import typed
+from crdtmesh.errors import ConfigError
 from crdtmesh.sdk import Context, System, action, applies
 from crdtmesh.sdk.actors.binding import BindingError, Signature
 from crdtmesh.sdk.actors.call_options import answer_as
@@ -260,7 +261,10 @@ def test_sdk_does_not_import_pydantic():
         ("# Title\nText", ""),
     ],
 )
-def test_command_line_warns_about_json_that_is_sent_as_text(text, wrapper, capsys):
-    assert text == typed(text)
-    expected = f"warning: the argument was sent as text; to send its JSON, remove {wrapper}\n" if wrapper else ""
-    assert expected == capsys.readouterr().err
+def test_command_line_refuses_json_that_it_would_send_as_text(text, wrapper):
+    assert text == typed(json.dumps(text))
+    if wrapper:
+        with pytest.raises(ConfigError, match=f"to send the argument as JSON, remove {wrapper};"):
+            typed(text)
+    else:
+        assert text == typed(text)

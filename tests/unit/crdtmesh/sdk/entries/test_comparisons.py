@@ -51,6 +51,10 @@ ON_COLUMNS = [
     ("SELECT name FROM bill GROUP BY name HAVING max(total) > 100", "c"),
     ("SELECT name FROM bill WHERE coalesce(total, 0) < 10", "a"),
     ("SELECT name FROM bill WHERE at < '2026-03-01T07'", "ab"),
+    ("SELECT name FROM bill WHERE line ->> '$.price' > 20", "bc"),
+    ("SELECT name FROM bill ORDER BY json_extract(line, '$.price') DESC", "cba"),
+    ("SELECT name FROM bill WHERE coalesce(total, 0) > cents * 2", "bc"),
+    ("SELECT name FROM bill WHERE at = (SELECT max(CASE WHEN cents THEN at END) FROM bill)", "c"),
 ]
 
 
@@ -75,8 +79,6 @@ def ask():
         ("SELECT name FROM bill GROUP BY name HAVING name > ? AND sum(total) > ?", "c", ["a", Decimal(100)]),
         ("SELECT name FROM bill WHERE at > ?", "c", [dt.datetime.fromisoformat("2026-03-01T09:00:00+02:00")]),
         ("SELECT name FROM bill WHERE at > datetime('2026-03-01 05:00')", "bc", ()),
-        ("SELECT name FROM bill WHERE line ->> '$.price' > 20", "bc", ()),
-        ("SELECT name FROM bill ORDER BY json_extract(line, '$.price') DESC", "cba", ()),
     ],
 )
 def test_query_in_memory_compares_by_value(ask, query, names, parameters):
@@ -88,10 +90,10 @@ def test_results_in_memory_keep_their_text_and_their_column_names(ask):
     assert [expected] == ask("SELECT max(total), min(at), sum(total) > 1 FROM bill")
 
 
-def write_mirror(path, declared, values, *, converts):
+def write_mirror(path, declared, values):
     """Runs a mirror once. A reader then adds an index, so that the next run keeps the table."""
     with contextlib.closing(sqlite3.connect(path, isolation_level=None)) as database:
-        tables = Tables(database, converts=converts)
+        tables = Tables(database)
         tables.declare("bill", (), declared, ["basket"])
         for row, value in values.items():
             tables.put(row.entry, value)
@@ -102,10 +104,10 @@ def write_mirror(path, declared, values, *, converts):
 
 @pytest.fixture(scope="module")
 def file(tmp_path_factory):
-    """A mirror with `--by-value` that has learned the types in its second run."""
+    """A mirror that has learned the types in its second run."""
     path = tmp_path_factory.mktemp("mirror") / "shop.sqlite"
     for declared in (None, FORMAT, FORMAT):
-        write_mirror(path, declared, rows(), converts=True)
+        write_mirror(path, declared, rows())
     with contextlib.closing(sqlite3.connect(path)) as reader:
         yield reader
 
@@ -115,10 +117,24 @@ def test_other_program_compares_a_mirror_by_value(file, query, names):
     assert names == "".join(name for (name,) in file.execute(query))
 
 
-@pytest.mark.parametrize("was_converted", [False, True])
-def test_mirror_file_has_the_stored_texts_by_default(tmp_path, was_converted):
-    bill = BILLS["a"] | {"total": "12345678901234567.80", "at": "2027-01-01T00:30:00+02:00"}
-    for converts in (was_converted, False):
-        write_mirror(tmp_path / "shop.sqlite", FORMAT, {next(iter(rows())): bill}, converts=converts)
-    with contextlib.closing(sqlite3.connect(tmp_path / "shop.sqlite")) as reader:
-        assert [(bill["total"], bill["at"])] == reader.execute("SELECT total, at FROM bill").fetchall()
+def test_mirror_keeps_the_text_of_a_decimal_that_loses_digits_in_a_twin_column(tmp_path):
+    long, path = "12345678901234567.80", tmp_path / "shop.sqlite"
+    first, second, _ = rows()
+    bill = BILLS["a"] | {"total": long, "at": "2027-01-01T00:30:00.123456789+02:00", "line": {"price": long}}
+    query = "SELECT total, total_text, line_text ->> '$.price', at FROM bill ORDER BY name"
+    for _ in range(2):
+        write_mirror(path, FORMAT, {first: bill, second: BILLS["b"]})
+        with contextlib.closing(sqlite3.connect(path)) as reader:
+            assert [
+                (float(long), long, long, "2026-12-31T22:30:00.123456789+00:00"),
+                (25, None, None, BILLS["b"]["at"]),
+            ] == reader.execute(query).fetchall()
+
+
+def test_twin_column_is_emptied_when_its_decimal_becomes_short(tmp_path):
+    with contextlib.closing(sqlite3.connect(tmp_path / "shop.sqlite", isolation_level=None)) as database:
+        tables = Tables(database)
+        tables.declare("bill", (), FORMAT, [])
+        for total in ("1.00", "12345678901234567.80", "2.00"):
+            tables.put((entry_key("a", "bill"), "LWWRegister"), BILLS["a"] | {"total": total})
+        assert [(2, None)] == database.execute("SELECT total, total_text FROM bill").fetchall()

@@ -11,6 +11,7 @@ import pytest
 
 from crdtmesh.cli.state.sql import csv_text
 from crdtmesh.common.entry_keys import entry_key
+from crdtmesh.common.sqlite_names import QUOTES_HINT
 from crdtmesh.sdk.actors.state_reader import StateReader
 from crdtmesh.sdk.entries import queries
 from crdtmesh.sdk.entries.comparisons import without_annotations
@@ -57,11 +58,11 @@ def bills(*changes, **options):
 
 
 def rows(tables, query):
-    return tables.database.execute(queries.prepare(tables, query, "OPTION").text).fetchall()
+    return tables.database.execute(queries.prepare(tables, query).text).fetchall()
 
 
 @pytest.mark.parametrize(
-    ("query", "warns"),
+    ("query", "is_risky"),
     [
         ("select * from bill", False),
         ("select b.total as due, line from bill b where total > 10 order by due desc", False),
@@ -76,11 +77,34 @@ def rows(tables, query):
         ("select max(value) from bill, json_each(taxes)", True),
     ],
 )
-def test_only_a_query_that_may_compare_decimals_as_text_warns(query, warns):
+def test_only_a_query_that_may_compare_decimals_as_text_needs_numbers(query, is_risky):
     with bills() as tables:
-        assert warns == ("OPTION" in str(queries.prepare(tables, query, "OPTION").warnings))
+        assert is_risky == queries.needs_numbers(tables, query)
     with bills(has_numeric_decimals=True) as tables:
-        assert (query, []) == queries.prepare(tables, query, "OPTION")
+        assert not queries.needs_numbers(tables, query)
+        assert (query, []) == queries.prepare(tables, query)
+
+
+@pytest.mark.parametrize(
+    "query",
+    [
+        'select avg("23:00") from bill',
+        'select name from bill where code = "007"',
+        'select name from bill order by "totl"',
+        'select (select "a ""b"" `c`") from bill',
+    ],
+)
+def test_quoted_name_that_is_no_column_is_refused(query):
+    with bills() as tables:
+        with pytest.raises(sqlite3.OperationalError, match="no such column") as error:
+            queries.prepare(tables, query)
+        assert [QUOTES_HINT] == queries.column_hints(tables, query, error.value)
+
+
+def test_quoted_names_of_columns_and_aliases_are_accepted():
+    query = """select "b"."code" as "a ""b", '"x"' from "bill" b where "a ""b" = '007' -- "none" """
+    with bills() as tables:
+        assert [("007", '"x"')] == rows(tables, query)
 
 
 @pytest.mark.parametrize(
@@ -110,7 +134,7 @@ def months(query, *parameters, **options):
     """Runs a query on bills of January, February and October. Returns its rows and warnings."""
     later = [{"at": f"2030-{month}-05T09:30:00Z", "stock": int(month)} for month in ("02", "10")]
     with bills(*later, **options) as tables:
-        text, warnings = queries.prepare(tables, query, "", parameters, parameters)
+        text, warnings = queries.prepare(tables, query, parameters, parameters)
         return tables.database.execute(text, parameters).fetchall(), warnings
 
 
@@ -178,7 +202,7 @@ def test_strftime_that_is_compared_with_text_changes_no_other_comparison(conditi
 def test_column_with_strftime_keeps_its_name():
     columns = ["strftime('%m', at)", "cast(strftime('%Y',at)=2030 as text)", "1<strftime('%j',at)"]
     with bills() as tables:
-        cursor = tables.database.execute(queries.prepare(tables, f"select {', '.join(columns)} from bill", "").text)
+        cursor = tables.database.execute(queries.prepare(tables, f"select {', '.join(columns)} from bill").text)
         assert columns == [without_annotations(name) for name, *_ in cursor.description]
 
 
@@ -194,7 +218,7 @@ def test_numeric_decimals_convert_only_what_is_declared_as_a_decimal():
 def test_numeric_decimals_warn_of_lost_digits_and_of_unknown_types():
     with bills({"total": "12345678901234567.81"}, has_numeric_decimals=True) as tables:
         tables.put((entry_key("a", "other"), "LWWRegister"), JsonState(BILL, "json", {}))
-        lost, unknown = queries.prepare(tables, "select * from bill, other", "").warnings
+        lost, unknown = queries.prepare(tables, "select * from bill, other").warnings
     assert "12345678901234567.81 becomes" in lost
     assert "no running host" in unknown
 
@@ -230,7 +254,7 @@ def test_time_without_a_zone_is_noticed_only_beside_times_outside_utc(bound, is_
 def test_csv_has_a_negative_decimal_as_a_number_and_equal_text_as_text():
     query = "select total, code, min(total), line ->> '$.price' from bill where name = '1'; -- refunds"
     with bills({"code": "-9.50", "line": {"price": "-1"}}) as tables:
-        decimals = queries.decimal_results(tables.database, queries.prepare(tables, query, "").text, 4)
+        decimals = queries.decimal_results(tables.database, queries.prepare(tables, query).text, 4)
         assert "-9.50,'-9.50,-9.50,-1\r\n" == csv_text((), rows(tables, query), is_terminal=False, decimals=decimals)
 
 
