@@ -38,8 +38,8 @@ def in_zone(hour):
 
 def sales(written):
     for size, (at, due, left, call) in enumerate([(3, 8, 1, 5), (9, None, 4, 2), (6, 2, 7, 10), (1, 6, 11, 9)]):
-        due = due and written(due)
-        yield {"size": size, "at": written(at), "due": due, "visit": {"left": written(left)}, "calls": [written(call)]}
+        nested = {"visit": {"left": written(left)}, "calls": [written(call)]}
+        yield {"size": size, "at": written(at), "due": due and written(due), **nested}
 
 
 def in_utc(cell):

@@ -145,15 +145,8 @@ class Table:
 
     def put(self, key: tuple[str, ...], value: Any) -> None:
         """Inserts or updates the row of a value."""
-        stored, rounded = value, list[str]()
-        if self._rules.has_numeric_decimals:
-            self._has_json_states |= isinstance(value, JsonState)
-            for each in self.formats:
-                value = converted(value, [each.shape], DECIMAL, partial(as_number, rounded))
-            self._first_rounded = self._first_rounded or next(iter(rounded), "")
-        if self._rules.is_file:
-            for each in self.formats:
-                value = converted(value, [each.shape], TIME, in_utc)
+        rounded: list[str] = []
+        stored, value = value, self._converted(value, rounded)
         fields = _fields(value)
         if (descriptor := getattr(value, "DESCRIPTOR", self._message_type)) is not self._message_type:
             self._message_type = descriptor
@@ -186,6 +179,18 @@ class Table:
             if len(self._statements) == _SHAPES_MAX:
                 self._statements.clear()
             self._statements[tuple(fields)] = statement
+
+    def _converted(self, value: Any, rounded: list[str]) -> Any:
+        """Applies the rules to a value's decimals and times. Adds the decimals that lose digits to `rounded`."""
+        if self._rules.has_numeric_decimals:
+            self._has_json_states |= isinstance(value, JsonState)
+            for each in self.formats:
+                value = converted(value, [each.shape], DECIMAL, partial(as_number, rounded))
+            self._first_rounded = self._first_rounded or next(iter(rounded), "")
+        if self._rules.is_file:
+            for each in self.formats:
+                value = converted(value, [each.shape], TIME, in_utc)
+        return value
 
     def _twin_cells(self, stored: Mapping[str, Any], cells: Mapping[str, Any], rounded: list[str]) -> dict[str, Any]:
         """Returns the stored text of each of a row's cells that has lost digits, by its twin column."""

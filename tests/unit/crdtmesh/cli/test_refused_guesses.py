@@ -1,5 +1,6 @@
 """Commands refuse to guess a time zone or a selection, because a wrong guess would succeed."""
 
+import itertools
 import time
 from importlib import resources
 
@@ -9,6 +10,7 @@ from click.testing import CliRunner
 
 from crdtmesh.cli.actors.schedules import own_zone
 from crdtmesh.cli.main import cli
+from crdtmesh.cli.support import client as support
 from crdtmesh.errors import ConfigError
 
 KATHMANDU = resources.files("tzdata") / "zoneinfo" / "Asia" / "Kathmandu"
@@ -47,8 +49,14 @@ def test_zone_that_the_clock_does_not_follow_is_refused(set_clock, monkeypatch, 
 
 @pytest.mark.parametrize("verb", ["list", "retry", "drop", "pause"])
 @pytest.mark.parametrize("option", ["--system", "--actor", "--parent", "--action"])
-def test_empty_selector_of_calls_is_refused(tmp_path, verb, option):
-    result = CliRunner().invoke(cli, ["calls", verb, option, "", "--endpoint", f"unix:{tmp_path}/none"])
+def test_empty_selector_of_calls_is_refused(monkeypatch, verb, option):
+    async def call(function, _address, _timeout_s, output, arguments):
+        await function(None, output=output, **arguments)
+
+    monkeypatch.setattr(support, "_call", call)
+    selectors = {"--system": "shop", "--actor": "mail", option: ""}
+
+    result = CliRunner().invoke(cli, ["calls", verb, *itertools.chain(*selectors.items()), "--endpoint", "unused:1"])
 
     assert 2 == result.exit_code
     assert f"{option} is empty" in result.stderr

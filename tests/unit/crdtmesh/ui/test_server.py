@@ -24,5 +24,6 @@ async def test_proxied_client_is_not_treated_as_local(field: str) -> None:
 @pytest.mark.parametrize(("name", "status"), [("M%C3%BCller", 200), ("M%FCller", 400)])
 async def test_url_must_be_utf_8(name: str, status: int) -> None:
     async with serving(MeshApi({}, Feed({})), 0) as page, aiohttp.ClientSession() as session:
-        async with session.get(URL(page.replace("/mesh/ui/", f"/mesh/v1/?_={name}"), encoded=True)) as response:
+        url = URL(page.replace("/mesh/ui/", f"/mesh/v1/?_={name}"), encoded=True)
+        async with session.get(url) as response:
             assert status == response.status

@@ -170,7 +170,7 @@ def test_an_answer_nested_beyond_the_stack_is_refused(shop: Transcoding) -> None
 
 
 def test_invalid_json_is_refused(shop: Transcoding) -> None:
-    with pytest.raises(Unreadable, match="JSONType"):
+    with pytest.raises(Unreadable, match="expected JSON"):
         shop.serialized(shop.bindings[0].method.output_type, JSON_TYPE_URL, b"\x0a\x01{")
 
 
@@ -301,12 +301,12 @@ def test_raw_response_becomes_the_body(pages: Transcoding) -> None:
     named = {each.method.name: each for each in pages.bindings}
     html = b"\x0a\x09text/html\x12\x09<p>hi</p>"
 
-    assert ("text/html", b"<p>hi</p>") == pages.write(named["Show"], "type.googleapis.com/google.api.HttpBody", html)
+    assert ("text/html", b"<p>hi</p>") == pages.write(named["Show"], html)
     page = b"\x12" + bytes([len(html)]) + html
-    assert ("text/html", b"<p>hi</p>") == pages.write(named["File"], "type.googleapis.com/pages.Page", page)
-    assert ("application/octet-stream", b"") == pages.write(named["Show"], "google.api.HttpBody", b"")
+    assert ("text/html", b"<p>hi</p>") == pages.write(named["File"], page)
+    assert ("application/octet-stream", b"") == pages.write(named["Show"], b"")
     with pytest.raises(Unreadable, match="content type"):
-        pages.write(named["Show"], "google.api.HttpBody", b"\x0a\x07a\r\nb: c")
+        pages.write(named["Show"], b"\x0a\x07a\r\nb: c")
 
 
 @pytest.mark.parametrize(
