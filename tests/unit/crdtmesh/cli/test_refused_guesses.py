@@ -3,6 +3,7 @@
 import itertools
 import time
 from importlib import resources
+from unittest.mock import AsyncMock
 
 import pytest
 import tzlocal
@@ -51,7 +52,7 @@ def test_zone_that_the_clock_does_not_follow_is_refused(set_clock, monkeypatch, 
 @pytest.mark.parametrize("option", ["--system", "--actor", "--parent", "--action"])
 def test_empty_selector_of_calls_is_refused(monkeypatch, verb, option):
     async def call(function, _address, _timeout_s, output, arguments):
-        await function(None, output=output, **arguments)
+        await function(AsyncMock(), output=output, **arguments)
 
     monkeypatch.setattr(support, "_call", call)
     selectors = {"--system": "shop", "--actor": "mail", option: ""}
