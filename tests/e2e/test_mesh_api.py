@@ -15,6 +15,7 @@ from openapi_spec_validator import validate
 from yarl import URL
 
 from crdtmesh.wire.gen.spawn.actors.protocol_pb2 import InvocationRequest
+from crdtmesh.wire.payloads import encode
 from tests.e2e.cli import eventually
 from tests.e2e.conftest import Nodes
 
@@ -306,6 +307,7 @@ async def test_url_that_is_not_utf_8_is_refused(api: Api, path: str) -> None:
 
 async def test_spawn_route_accepts_a_path_that_is_not_utf_8(api: Api) -> None:
     request = InvocationRequest(system={"name": "test"}, actor={"id": {"name": "echo"}}, action_name="echo")
+    request.value.type_url, request.value.value = encode("hi")
     url = URL(f"http://{api.address}/api/v1/system/test/actors/100%FC/invoke", encoded=True)
     async with api.session.post(url, data=request.SerializeToString()) as response:
         assert 200 == response.status
