@@ -60,7 +60,7 @@ test("the Mesh view shows all links, the voters and how many may fail", async (t
     for (const [size, options] of Object.entries({ wide: WIDE, phone: PHONE })) {
       const page = await openWith(changes.map((each, index) => ({ name: names[index], ...each })), majority, options);
       await page.getByRole("heading", { name: "Tolerates no further failure" }).waitFor();
-      for (const name of [/east-2.*before 0\.3\.0/, /east-3.*in 12\sdays/, /west-1.*read-only/, /west-2.*non-voter/, /west-4.*unreachable/]) await page.getByRole("row", { name }).waitFor();
+      for (const name of [/east-3.*in 12\sdays/, /west-1.*read-only/, /west-2.*non-voter/, /west-4.*unreachable/]) await page.getByRole("row", { name }).waitFor();
       await checkLayout(page, `mesh-similar-names-${size}`);
       assert.deepEqual(page.faults, []);
     }

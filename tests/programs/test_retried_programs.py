@@ -6,6 +6,7 @@ Each must pass on the previous release too (`python -m tests.previous --ordinary
 import aiohttp
 import pytest
 
+from crdtmesh import __version__
 from crdtmesh.edge.contracts.proto_files import read_protos
 from crdtmesh.edge.contracts.python_classes import generated
 from crdtmesh.sdk import Client, Context, RetryAfter, System, action
@@ -96,7 +97,7 @@ async def test_name_alone_reaches_an_expired_cart_whose_pipe_waits():
     assert ["charged", "milk"] == steps
 
 
-# --- With `strict_contracts`, misread JSON is refused, and tickets with other patterns are other clients.
+# --- In a contract, misread JSON is refused, and tickets with other patterns are other clients.
 
 CONTRACT = """
 syntax = "proto3";
@@ -126,7 +127,9 @@ async def test_browser_retries_an_unusual_request_with_a_renewed_ticket(nodes, t
     contract.write_text(CONTRACT)
     for name, text in {**generated(read_protos(contract)), "ordering.py": ACTORS}.items():
         (tmp_path / name).write_text(text)
-    settings = ("--protos", str(contract), "--strict-contracts", "--system", "shop", "--origin-allow", ORIGIN)
+    settings = ("--protos", str(contract), "--system", "shop", "--origin-allow", ORIGIN)
+    if __version__.startswith("1."):  # previous release: it is strict only on request
+        settings += ("--strict-contracts",)
     node = await nodes.start("a", *settings, "--actors", "ordering:system")
     assert await eventually(lambda: hosted([node]))
 
