@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     "token",
     default="",
     metavar="TOKEN",
-    help="Resume after the event with this `cursor` or `token` of the JSON output.",
+    help="Resume after the event with this `token` of the JSON output.",
 )
 @client_command
 async def command(
@@ -100,6 +100,8 @@ def _plain(event: WatchEvent) -> dict[str, Any]:
         fields["lagged"] = True
     if event.is_expired:
         fields["expired"] = True
+    if event.ends_update:
+        fields["ends_update"] = True
     return {**fields, "token": event.token, "cursor": event.cursor}
 
 

@@ -6,7 +6,7 @@ import asyncio
 import copy
 from collections.abc import Sequence
 from contextlib import aclosing
-from itertools import pairwise
+from itertools import groupby, pairwise
 from typing import Any
 from unittest.mock import AsyncMock, Mock
 
@@ -16,7 +16,7 @@ from hypothesis import assume, given
 from hypothesis import strategies as st
 
 from crdtmesh.sdk.client.answer_watch import watched
-from crdtmesh.sdk.client.watch import MapChange, SetChange, WatchEvent, _events, _Shown, watch_events
+from crdtmesh.sdk.client.watch import MapChange, SetChange, WatchEvent, _events, _Shown, _with_tokens, watch_events
 from crdtmesh.sdk.errors import NodeDraining
 from crdtmesh.sdk.transport import read_coalescing
 from crdtmesh.sdk.transport.read_coalescing import TAKEN_MAX, ReadCoalescer
@@ -111,7 +111,7 @@ async def test_slow_reader_sees_the_current_state(monkeypatch: pytest.MonkeyPatc
     monkeypatch.setattr(read_coalescing, "BUSY_SHARE", 100.0)  # the machine may be slow too
     changes = [[stock(n, n + 1), items(frozenset(range(n)), frozenset(range(n + 1)))] for n in range(TAKEN_MAX)]
     *_, count, listed = await shown(numbered(changes), busy_s=0.2)
-    assert (0, TAKEN_MAX, True, "0") == (count.old_value, count.value, count.is_lagged, count.token)
+    assert (0, TAKEN_MAX, True, f"0~{TAKEN_MAX}~1") == (count.old_value, count.value, count.is_lagged, count.token)
     assert (tuple(range(TAKEN_MAX)), f"{TAKEN_MAX}") == (listed.value, listed.token)
     assert SetChange(added=tuple(range(TAKEN_MAX))) == listed.change
 
@@ -134,12 +134,12 @@ async def test_slow_reader_of_answers_is_given_the_last_one(monkeypatch: pytest.
 def test_entries_of_a_new_snapshot_do_not_resume_the_earlier_watch() -> None:
     (snapshot,) = numbered([])
     snapshot.changes.add(kind=state_pb2.StateChange.PRESENT, key=STOCK)
-    assert ["", "", "0"] == [event.token for event in _events([snapshot], "earlier")]
+    assert ["", "", "0"] == [event.token for event in _with_tokens([snapshot], "earlier")]
 
 
 def test_changes_before_and_after_a_snapshot_are_not_coalesced() -> None:
     before, behind = (state_pb2.WatchStateResponse(changes=[stock(0, count)]) for count in (1, 5))
-    events = [(event.kind, event.value) for event in _events([before, *numbered([]), behind], "")]
+    events = [(event.kind, event.value) for event in _events([before, *numbered([]), behind])]
     assert [("changed", 1), ("snapshot", None), ("complete", None), ("changed", 5)] == events
 
 
@@ -149,7 +149,7 @@ def test_joined_changes_say_what_all_of_them_say(steps: list[tuple[frozenset[Any
     assume(steps[0][0] != steps[-1][0] and steps[0][1] != steps[-1][1])
     pairs = list(pairwise(steps))
     messages = numbered([[items(a[0], b[0]), prices(a[1], b[1])] for a, b in pairs])
-    listed, priced = list(_events(messages[1:], ""))
+    listed, priced = list(_events(messages[1:]))
     (before, old), (after, new) = steps[0], steps[-1]
     assert isinstance(listed.change, SetChange)
     assert (after - before, before - after) == (frozenset(listed.change.added), frozenset(listed.change.removed))
@@ -178,7 +178,10 @@ def test_values_and_tokens_are_right_across_snapshots_and_a_readers_edits(steps,
 
     known, token, seen = _Shown(), "", {}
     for start in range(0, len(responses), merged):
-        for event in map(known.complete, _events(responses[start : start + merged], token)):
+        groups = [
+            list(each) for _, each in groupby(responses[start : start + merged], lambda each: each.snapshot_begins)
+        ]
+        for event in (known.complete(event) for group in groups for event in _with_tokens(group, token)):
             token = event.token
             if event.kind in ("snapshot", "present"):
                 assert "" == token  # any token would skip the rest of the snapshot
@@ -201,7 +204,7 @@ def test_changes_that_cancel_out_produce_no_empty_change() -> None:
         (None, None, SetChange(removed=(0,))),
         (None, None, MapChange(changed={"a": (0, 1)})),
         (None, None, MapChange(changed={"a": (1, 0)})),
-    ] == [(event.old_value, event.value, event.change) for event in _events(messages[1:], "")]
+    ] == [(event.old_value, event.value, event.change) for event in _events(messages[1:])]
 
 
 async def test_failure_is_delivered_after_earlier_changes() -> None:
@@ -232,7 +235,7 @@ async def events_after(cursor: str, responses: Sequence[Any], count: int) -> lis
 
 
 @pytest.mark.parametrize("batches", [1, 3, 20], ids=["one batch", "several", "merged"])
-async def test_cursor_of_each_event_resumes_exactly_after_it(batches, monkeypatch) -> None:
+async def test_token_of_each_event_resumes_exactly_after_it(batches, monkeypatch) -> None:
     async def take_all(self: Any) -> list[Any]:
         return [await self._read() for _ in range(batches)]
 
@@ -241,15 +244,24 @@ async def test_cursor_of_each_event_resumes_exactly_after_it(batches, monkeypatc
         patch.setattr(ReadCoalescer, "take", take_all)
         events = await events_after("0", responses, 3 if batches == 20 else 3 * batches)
     for seen, event in enumerate(events, 1):
-        rest = await events_after(event.cursor, responses, len(events) - seen)
-        assert events[seen:] == rest
-        assert [each.cursor for each in events[seen:]] == [each.cursor for each in rest]
+        assert events[seen:] == await events_after(event.token, responses, len(events) - seen)
+        assert event.token == event.cursor
 
 
-async def test_cursor_skips_nothing_of_a_new_snapshot() -> None:
+async def test_only_the_last_event_of_a_batch_or_a_snapshot_ends_an_update() -> None:
+    responses = numbered([[stock(0, 1), prices({}, {"a": 1})], [stock(1, 2)]])
+    page = state_pb2.WatchStateResponse(snapshot_begins=1, resume_token="page")
+    page.changes.add(kind=state_pb2.StateChange.PRESENT, key=STOCK)
+    responses[0].snapshot_begins = 0
+    events = await shown([page, *responses], busy_s=0)
+    assert ["snapshot", "present", "complete", "changed", "changed", "changed"] == [each.kind for each in events]
+    assert [False, False, True, False, True, True] == [each.ends_update for each in events]
+
+
+async def test_token_skips_nothing_of_a_new_snapshot() -> None:
     snapshot, batch = numbered([[stock(0, 1), prices({}, {"a": 1})]])
     [event] = await events_after("0", [snapshot, batch], 1)
-    assert ["snapshot", "complete"] == [each.kind for each in await events_after(event.cursor, [snapshot] * 2, 2)]
+    assert ["snapshot", "complete"] == [each.kind for each in await events_after(event.token, [snapshot] * 2, 2)]
 
 
 def test_reader_that_edits_a_map_does_not_change_later_values() -> None:
