@@ -89,15 +89,13 @@ class JsonDocument(Divisible):
     ctx.state["order"]["lines"].move(0, 1)
     ```
 
-    Reading an object or a list returns a *view*, which changes the document in place. Assigning a list's view to its
-    own place records nothing. These statements run, but issue a `StateWarning`, once for each line:
+    Reading an object or a list returns a *view*, which changes the document in place. Assigning a view to its own place
+    records nothing, and `copy.copy` returns plain data. If its value is replaced or deleted, a view keeps the old value
+    and becomes read-only.
 
-    | Statement | Problem | Use instead |
-    |---|---|---|
-    | `doc["a"] = doc["a"]`, for an object | It undoes concurrent edits. | Only `doc["a"]["b"] = 1` |
-    | `old = doc["a"]; doc["a"] = {}`, then using `old` | `old` shows the new value. | `old = doc["a"].copy()` |
-    | `copy.copy(doc["a"])` | The result is another view. | `doc["a"].copy()` |
-    | `doc["l"] = items`, keeping some elements | Two nodes that do so double them. | `doc["l"][:] = items` |
+    A list that a Python handler assigns keeps its unchanged elements, also within a dict or through `update` and `set`.
+    Only the differences are written, so those elements do not outlive a concurrent deletion. To write them again,
+    delete the key first. The list is replaced as a whole if its differences would exceed a turn's 4,096 operations.
 
     ## Who wins
 
@@ -113,8 +111,9 @@ class JsonDocument(Divisible):
     - an element is moved and changed: both take effect
     - an element is deleted and changed: it survives with only the changed content
     - an element is deleted and moved: it is deleted
-    - a list is replaced twice, even as part of a larger value: the result has the elements of both lists, one list
-      after the other, so an element that both wrote appears twice
+    - a list is replaced twice, as by two clients' `set`, even within a larger value: the result has the elements of
+      both lists, one list after the other, so an element that both wrote appears twice
+    - an element is replaced twice by a changed copy, in an assigned list: both copies are kept, so change it in place
     - a list is replaced, and an element is inserted into the old one: the new list, with the inserted element
 
     `JSON_DOCUMENT.shapes(store, path)` of the library reads everything that is kept at a place.

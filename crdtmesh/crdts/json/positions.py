@@ -99,7 +99,8 @@ def between(left: bytes | None, right: bytes | None, *, tag: bytes, bias: Bias =
     position = _in_own_run(left, right, tag, bias) or _in_new_run(left, right, tag)
     if len(position) > POSITION_BYTES_MAX:
         raise InvalidOperation(
-            f"position of {len(position)} bytes exceeds {POSITION_BYTES_MAX}; set the list again to shorten it"
+            f"position of {len(position)} bytes exceeds {POSITION_BYTES_MAX}; "
+            "to shorten it, delete its key and set the list again"
         )
     return position
 

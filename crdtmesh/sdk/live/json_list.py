@@ -11,16 +11,8 @@ from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.errors import shorten
 from crdtmesh.sdk.live import list_edits
 from crdtmesh.sdk.live.base import detached, normal
-from crdtmesh.sdk.live.json_view import (
-    Item,
-    Shift,
-    View,
-    fingerprint,
-    is_needless_write,
-    is_view_of,
-    read_only,
-    require_fit,
-)
+from crdtmesh.sdk.live.json_view import Item, Shift, View, is_view_of, read_only, require_fit
+from crdtmesh.sdk.live.json_writes import staying_elements
 from crdtmesh.sdk.live.undo import splice
 
 
@@ -41,8 +33,8 @@ class JsonList(View, MutableSequence[Item]):
     Indices refer to the list as this turn sees it. The mesh tracks elements by identity, so concurrent inserts, moves
     and deletes cannot redirect a change to another element.
 
-    It has the methods and operators of `list`. A slice assignment leaves alone the elements that stay, so
-    `doc["steps"][:] = steps` saves a whole list safely. Each element that is moved, inserted or deleted counts toward
+    It has the methods and operators of `list`. Assigning a list or a slice leaves alone the elements that stay, so
+    `doc["steps"] = steps` merges with concurrent changes. Each element that is moved, inserted or deleted counts toward
     the limit of 4,096 operations in a turn, but `extend` and `clear` count once.
     """
 
@@ -162,10 +154,8 @@ class JsonList(View, MutableSequence[Item]):
             return
         at = self._index(index)
         path, before = (*self._path, at), self._held[at]
-        if is_needless_write(value, before):
-            return
-        written = self._document._record_set(path, before, value)
         if not is_view_of(value, before):
+            written = self._document._record_set(path, before, value)
             self._splice(at, at + 1, [self._document._editable(written)])
             self._shifted(before, at, at)
 
@@ -182,7 +172,7 @@ class JsonList(View, MutableSequence[Item]):
         written = list(map(normal, items))
         require_fit(self._path, written)
         held = self._held
-        sources = _match([held[at] for at in indices], items, written)
+        sources = staying_elements([held[at] for at in indices], items, written)
         new = [element for element, source in zip(written, sources, strict=True) if source is None]
         if indices.step == 1:
             self._apply(list_edits.plan(len(indices), sources, list_edits.in_order(sources)), new, indices.start)
@@ -272,13 +262,3 @@ def _operand(other: Sequence[Any]) -> list[Any]:
     if not isinstance(other, list | tuple | JsonList):
         raise TypeError(f"expected a list, got {shorten(other)}")
     return list(map(detached, other))
-
-
-def _match(old: list[Any], items: list[Any], written: list[PlainValue]) -> list_edits.Sources:
-    """Finds the elements that stay. A view stands for its own element, and any other item for an equal one."""
-    identities = [id(item._held) if isinstance(item, View) else None for item in items]
-    viewed = set(map(id, old)).intersection(identities)
-    return list_edits.match(
-        [id(element) if id(element) in viewed else fingerprint(element) for element in old],
-        [each if each in viewed else fingerprint(value) for each, value in zip(identities, written, strict=True)],
-    )

@@ -67,7 +67,6 @@ def test_objects_within_a_document_are_found_by_what_they_read_as() -> None:
         lines.remove(1)
 
 
-@pytest.mark.filterwarnings("ignore::crdtmesh.sdk.StateWarning")
 def test_parts_of_a_document_can_be_put_elsewhere_in_it() -> None:
     doc = JsonDocument({"lines": [{"n": [1]}, {"n": [2]}], "first": {}})
     doc["first"] = doc["lines"][0]

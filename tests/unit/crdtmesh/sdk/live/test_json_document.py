@@ -60,18 +60,20 @@ def test_returned_values_are_immutable() -> None:
     assert {"a": {"k": (1,)}} == doc.value
 
 
-@pytest.mark.filterwarnings("ignore::crdtmesh.sdk.StateWarning")
-def test_view_shows_the_current_value_at_its_path() -> None:
-    doc = JsonDocument({"a": {"k": 1}})
-    view = doc["a"]
-    doc["a"] = {"k": 2}
-    assert {"k": 2} == view.value
-    del doc["a"]
-    with pytest.raises(KeyError):
-        view["k"] = 3
-    with pytest.raises(KeyError):
-        view.update({"k": 3})
-    assert 2 == len(doc.pending)
+@pytest.mark.parametrize(
+    "statement",
+    ["doc['a'] = {'k': [2]}", "doc.update(a=1)", "del doc['a']", "doc.clear()", "doc.set({'a': {'k': [1, 2]}})"],
+)
+def test_view_of_a_replaced_key_keeps_the_old_value_and_is_read_only(statement: str) -> None:
+    doc = JsonDocument({"a": {"k": [1]}})
+    view, inner = doc["a"], doc["a"]["k"]
+    exec(statement, {"doc": doc})
+    assert {"k": (1,)} == view.value
+    assert [1] == inner
+    for change in (lambda: view.update(k=3), lambda: inner.append(3), view["k"].clear):
+        with pytest.raises(InvalidOperation, match="was replaced"):
+            change()
+    assert 1 == len(doc.pending)
 
 
 @pytest.mark.parametrize("value", [float("nan"), {1}, {"k" * 5_000: 1}])
@@ -98,7 +100,6 @@ def test_document_nested_too_deep_is_refused() -> None:
 
 
 @pytest.mark.parametrize("seed", range(20))
-@pytest.mark.filterwarnings("ignore::crdtmesh.sdk.StateWarning")
 def test_live_document_and_data_type_do_the_same(seed: int) -> None:
     rng = random.Random(seed)
     live = JsonDocument()
@@ -173,7 +174,6 @@ def _write_back(doc: Any) -> None:
 
 
 @pytest.mark.parametrize("edit", [_filter, _finish, _swap, _insert, _write_back])
-@pytest.mark.filterwarnings("ignore::crdtmesh.sdk.StateWarning")
 def test_view_of_a_list_element_follows_the_element_as_in_python(edit: Any) -> None:
     expected = {"l": [{"n": n, "tags": []} for n in range(4)]}
     doc, state = JsonDocument(), State(JSON_DOCUMENT, ReplicaTable(), replica_id=bytes(16))

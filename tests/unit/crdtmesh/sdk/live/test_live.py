@@ -105,7 +105,6 @@ def reading(state: Any) -> Any:
 
 
 @pytest.mark.slow
-@pytest.mark.filterwarnings("ignore::crdtmesh.sdk.StateWarning")  # random steps replace lists
 @pytest.mark.parametrize("name", sorted(LIVE_TYPES))
 @few
 @given(data=st.data())
@@ -124,7 +123,6 @@ def test_roll_back_restores_what_commit_left(name: str, data: st.DataObject) -> 
 
 
 @pytest.mark.slow
-@pytest.mark.filterwarnings("ignore::crdtmesh.sdk.StateWarning")  # random steps replace lists
 @pytest.mark.parametrize("name", sorted(LIVE_TYPES))
 @few
 @given(data=st.data())

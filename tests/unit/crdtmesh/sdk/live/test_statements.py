@@ -1,16 +1,20 @@
-"""What the statements of Python's collections record, refuse and warn about on `ctx.state`."""
+"""What the statements of Python's collections record and refuse on `ctx.state`."""
 
 from __future__ import annotations
 
 import copy
 import dataclasses
-import warnings
 from collections.abc import MutableMapping, MutableSequence, MutableSet
 from typing import Any, assert_type
 
 import pytest
 
+from crdtmesh.crdts.core.dots import ReplicaTable
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import InvalidOperation, InvalidValue
+from crdtmesh.crdts.json.json_document import JSON_DOCUMENT
+from crdtmesh.crdts.state import State
+from crdtmesh.replication.options import OPERATIONS_PER_UPDATE_MAX
 from crdtmesh.sdk import (
     Context,
     GSet,
@@ -22,7 +26,6 @@ from crdtmesh.sdk import (
     ORSet,
     PNCounterMap,
     RWSet,
-    StateWarning,
 )
 from crdtmesh.wire import payloads
 
@@ -58,6 +61,12 @@ def run(statement: str, state: Any) -> list[tuple[Any, ...]]:
         (document(), "s['l'] = s['l']; s['o']['l'][0] = s['o']['l'][0]; s.update(l=s['l'])", []),
         (document(), "s['m'] = s['l']", [("set", ("m",), (3, 1, 2))]),
         (document(), "s['l'] = [7]", [("set", ("l",), (7,))]),
+        (document(), "s['o'] = s['o']; s.update(o=s['o']); s['rows'][0] = s['rows'][0]", []),
+        (document(), "s.set(s.copy())", [("update", ("o",), {"n": 1})]),
+        (document(), "copy.copy(s['l']).append(4); copy.copy(s['o'])['l'].clear()", []),
+        (document(), "s['l'] = s['l'] + [4]", [("insert", ("l",), 3, 4)]),
+        (document(), "s |= {'l': [3, 2], 'n': 1}", [("delete", ("l", 1)), ("update", (), {"n": 1})]),
+        (document(), "s['o'] = {'l': [[1], 2]}", [("insert", ("o", "l"), 1, 2), ("delete", ("o", "n"))]),
     ],
 )
 def test_statement_records_only_what_it_names(state: Any, statement: str, operations: list[Any]) -> None:
@@ -117,36 +126,64 @@ def test_views_follow_their_elements_through_a_sort() -> None:
     assert [{"n": 7}, {"n": 1}, {"n": 1}] == rows
 
 
+def merged(statement: str) -> Any:
+    """Returns an order after two replicas have run a statement concurrently, each with another `item`."""
+    table = ReplicaTable()
+    states = [State(JSON_DOCUMENT, table, replica_id=bytes([number]) * 16) for number in (1, 2)]
+    states[1].join(states[0].apply(Operation("set", ((), {"order": {"lines": ("tea",), "jam": 1, "milk": 1}}))))
+    deltas = []
+    for state, item in zip(states, ("jam", "milk"), strict=True):
+        live = JsonDocument(state.value)
+        exec(statement, {"s": live, "order": live["order"], "item": item})
+        deltas += map(state.apply, live.pending)
+        assert live.value == state.value
+    for delta in deltas:
+        states[0].join(delta)
+    return states[0].value["order"]
+
+
 @pytest.mark.parametrize(
-    ("statement", "advice", "names"),
+    "statement",
     [
-        ("s['o'] = s['o']", "leave out the assignment", ["set"]),
-        ("s.update(o=s['o'])", "leave out the assignment", ["update"]),
-        ("s['rows'][0] = s['rows'][0]", "leave out the assignment", ["set"]),
-        ("old = s['o']; s['o'] = {'m': 2}; assert {'m': 2} == dict(old.items())", "doc[key].copy()", ["set"]),
-        ("old = s['o']['l']; s['o'] = {'l': []}; assert [] == old", "doc[key].copy()", ["set"]),
-        ("copy.copy(s['l']).append(4)", "view.copy()", ["insert"]),
-        ("s['l'] = s['l'] + [4]", "doc[key][:] = items", ["set"]),
-        ("s.set(s.copy())", "doc[key][:] = items", ["set"]),
+        "order['lines'] = [*order['lines'], item]",
+        "order['lines'] = sorted([*order['lines'], item])",
+        "order.update(lines=[*order['lines'], item])",
+        "order |= {'lines': order['lines'] + [item]}",
+        "s['order'] = {**order, 'lines': [item, *order['lines']]}",
+        "s['order'] = {**order, 'note': item}; s['order']['lines'].append(item)",
+        "whole = s.copy(); whole['order']['lines'].append(item); s.set(whole)",
     ],
 )
-def test_pitfall_keeps_its_behaviour_and_warns_once_at_its_line(statement: str, advice: str, names: list[str]) -> None:
-    with warnings.catch_warnings(record=True) as caught:
-        warnings.simplefilter("default")
-        operations = run(f"for _ in range(2):\n  {statement}", document())
-    (warning,) = caught
-    assert StateWarning is warning.category
-    assert ("handler.py", 2) == (warning.filename, warning.lineno)
-    assert advice in str(warning.message)
-    assert names * 2 == [name for name, *_ in operations]
+def test_list_that_two_nodes_assign_doubles_no_element(statement: str) -> None:
+    assert ["jam", "milk", "tea"] == sorted(merged(statement)["lines"])
 
 
-def test_returned_view_names_the_line_that_replaced_its_key() -> None:
+def test_view_that_is_written_back_undoes_no_concurrent_edit() -> None:
+    assert {"lines": ("tea",), "jam": 2, "milk": 2} == merged("order[item] = 2; s['order'] = order")
+
+
+@pytest.mark.parametrize(("others", "is_split"), [(0, True), (1, False)])
+def test_list_is_replaced_whole_only_if_its_edits_exceed_the_turns_limit(others: int, is_split: bool) -> None:
+    doc = JsonDocument({"l": [0]})
+    doc["l"] = list(range(OPERATIONS_PER_UPDATE_MAX + 1))
+    doc.update({f"{number}": 1 for number in range(others)})
+    assert (["insert"] * OPERATIONS_PER_UPDATE_MAX if is_split else ["set", "update"]) == [
+        each.name for each in doc.pending
+    ]
+
+
+def test_document_within_a_map_keeps_the_elements_of_an_assigned_list() -> None:
+    state = ORMap()
+    state.load_value({"k": {"JsonDocument": {"l": (1,)}}})
+    state["k", JsonDocument]["l"] = [1, 2]
+    assert [("k", "JsonDocument", "insert", ("l",), 1, 2)] == [each.arguments for each in state.pending]
+
+
+def test_returned_view_has_the_value_from_before_its_key_was_replaced() -> None:
     doc = document()
     batch = doc["l"]
-    run("s['l'] = []", doc)
-    with pytest.warns(StateWarning, match=r"replaced at handler\.py:1"):
-        payloads.encode(batch)
+    doc["l"] = []
+    assert [3, 1, 2] == payloads.decode(*payloads.encode(batch))
 
 
 def test_states_have_the_types_of_python_collections() -> None:
