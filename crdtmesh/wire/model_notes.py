@@ -75,23 +75,25 @@ def notes_on(value: Any, alternatives: tuple[Any, ...] = ()) -> dict[str, Any]:
 def apply_notes(notes: Any, value: Any, *, allows_base: bool = False) -> list[str]:
     """Marks the fields that the sender left unset as unset in a received value. Malformed notes are ignored.
 
-    Returns a warning for each model that has arrived as another class than it was sent, unless `allows_base`.
+    Returns a message for each model that has arrived as another class than it was sent. With `allows_base`, a model
+    may arrive as one of its base classes.
     """
     if not isinstance(notes, dict):
         return []
-    kind, warnings = type(value), []
+    kind, problems = type(value), []
     if is_model(kind):
         name = kind.__name__
         accepts_subclass = allows_base or value.model_extra or value.model_config.get("extra") == "ignore"
         if not accepts_subclass and name in _names(notes.get("extends")):
-            warnings.append(f"a subclass of {name} was read as {name}, without its further fields; name it in a union")
-        if not allows_base and name in _names(notes.get("is_not")):
-            warnings.append(f"another class with the same fields was read as {name}; give them a Literal field")
+            remedy = 'name it in a union, or set extra="ignore"'
+            problems.append(f"a subclass of {name} would be read as {name}, without its further fields; {remedy}")
+        if name in _names(notes.get("is_not")):
+            problems.append(f"another class with the same fields would be read as {name}; give them a Literal field")
         value.model_fields_set.difference_update(_names(notes.get("unset")))
     if isinstance(inner := notes.get("in"), dict):
         for step, child in children_of(value).items():
-            warnings += apply_notes(inner.get(step), child, allows_base=allows_base)
-    return warnings
+            problems += apply_notes(inner.get(step), child, allows_base=allows_base)
+    return problems
 
 
 def _models_in(annotation: Any) -> tuple[Any, ...]:

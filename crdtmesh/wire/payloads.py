@@ -15,6 +15,8 @@ both ends of every call. A test compares the bytes with protobuf's.
 
 from __future__ import annotations
 
+import base64
+import contextlib
 import dataclasses
 import datetime as dt
 import enum
@@ -22,6 +24,8 @@ import functools
 import json
 import sys
 import types
+from collections.abc import Iterator
+from contextvars import ContextVar
 from json.decoder import scanstring  # type: ignore[attr-defined]  # undocumented; a test covers it
 from json.encoder import c_make_encoder, encode_basestring  # type: ignore[attr-defined]  # likewise
 from typing import TYPE_CHECKING, Any, Final, Literal
@@ -47,6 +51,9 @@ _NOTES_FIELD: Final = 13
 
 # Counts the Pydantic models that were encoded, so that only a value which has one is searched for notes.
 _models_encoded: Final = [0]
+
+_BYTES_KEY: Final = "\0crdtmesh.bytes"
+_CARRIES_BYTES: Final = ContextVar("carries_bytes", default=False)
 
 
 class _Null:
@@ -74,6 +81,29 @@ class UnreadableAnswer(PayloadError):
     """The call took effect, but its result cannot be decoded, or is not of the requested class."""
 
     outcome = "unknown"
+
+
+@contextlib.contextmanager
+def carrying_bytes() -> Iterator[None]:
+    """Lets JSON have bytes at any depth, as the value of a CRDT may. Such JSON must not leave the process.
+
+    A CRDT's records are converted through JSON, so that they follow the same rules as all other values.
+    """
+    token = _CARRIES_BYTES.set(True)
+    try:
+        yield
+    finally:
+        _CARRIES_BYTES.reset(token)
+
+
+def carries_bytes() -> bool:
+    """Whether the caller runs within `carrying_bytes`."""
+    return _CARRIES_BYTES.get()
+
+
+def base64_text(data: bytes) -> str:
+    """Returns bytes as the text that Go's JSON has for them."""
+    return base64.b64encode(data).decode()
 
 
 def encode(value: Any) -> tuple[str, bytes]:
@@ -247,7 +277,7 @@ def _refuse_constant(name: str) -> Any:
     raise ValueError(f"{name} is not JSON")
 
 
-def _parts_of(value: Any) -> Any:
+def _parts_of(value: Any) -> Any:  # noqa: PLR0911 - one case for each type
     """Converts a non-JSON value to a substitute that is encoded instead, such as the fields of a dataclass."""
     kind: Any = type(value)
     if isinstance(value, enum.Enum):
@@ -268,6 +298,8 @@ def _parts_of(value: Any) -> Any:
         return _model_parts(value)
     if (read_out := getattr(value, "read_out", None)) is not None and not isinstance(value, type):
         return read_out()
+    if kind is bytes and carries_bytes():
+        return {_BYTES_KEY: value.hex()}
     raise TypeError(f"Object of type {type(value).__name__} is not JSON serializable")
 
 
@@ -359,7 +391,13 @@ _decoder = json.JSONDecoder(parse_constant=_refuse_constant)
 _scan = _decoder.scan_once  # type: ignore[attr-defined]  # documented in its source only
 
 
+def _bytes_or_object(parts: dict[str, Any]) -> Any:
+    return bytes.fromhex(parts[_BYTES_KEY]) if _BYTES_KEY in parts else parts
+
+
 def _decode_json(text: str) -> Any:
+    if _CARRIES_BYTES.get() and "\\u0000" in text:
+        return json.loads(text, object_hook=_bytes_or_object, parse_constant=_refuse_constant)
     if text[0] == "{":  # `decode` checks for surrounding whitespace, which takes as long as parsing a small object
         try:
             value, end = _scan(text, 0)

@@ -59,6 +59,9 @@ def evolves(*, was: str | Iterable[str] = (), upcast: Upcaster | Sequence[Upcast
     records how many of them it has passed, so never remove one. The upcasters of a class within a state run for each
     of its objects, after those of the enclosing class.
 
+    An object in a CRDT has no version. It is converted when it is read, if it both lacks a declared field and has an
+    undeclared one. The read fails if that is still so afterwards.
+
     Args:
         was: earlier names of the class; full names for protobuf messages.
         upcast: gets the stored name and value, and returns an instance of the class or a dict of its fields. It is

@@ -28,6 +28,7 @@ from crdtmesh.sdk.actors.type_hints import (
     pydantic_fields,
 )
 from crdtmesh.wire.model_notes import SCALARS, is_model, sent_fields
+from crdtmesh.wire.payloads import base64_text
 
 Path: TypeAlias = tuple[str | int, ...]
 """Field names, map keys and list indexes."""
@@ -86,7 +87,7 @@ class Record:
     @functools.cached_property
     def content(self) -> str:
         """The known fields as canonical JSON."""
-        return json.dumps(self.fields, sort_keys=True)
+        return json.dumps(self.fields, sort_keys=True, default=repr)
 
     @functools.cached_property
     def all_unknown(self) -> dict[Path, Any]:
@@ -141,7 +142,7 @@ def is_read_by_validator(record: Record, source: dict[str, Any], name: str) -> b
 
 def _set_fields(kind: Any, source: dict[str, Any]) -> dict[str, Any] | None:
     try:
-        return dict(kind.model_validate_json(json.dumps(source)).model_dump(exclude_unset=True))
+        return dict(kind.model_validate_json(json.dumps(source, default=base64_text)).model_dump(exclude_unset=True))
     except (LookupError, TypeError, ValueError):
         return None
 

@@ -6,6 +6,7 @@ Readers without the classes use the `StateFormat` that a host has declared from 
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import json
 import warnings
@@ -15,11 +16,12 @@ from crdtmesh.common.state_formats import FORMAT_BYTES_MAX, StateFormat
 from crdtmesh.sdk.actors.advice import warn_once
 from crdtmesh.sdk.actors.checks import Mismatch, Purpose, check_for, is_record
 from crdtmesh.sdk.actors.conversions import json_value
-from crdtmesh.sdk.actors.evolution import UpcastFailed
+from crdtmesh.sdk.actors.evolution import UpcastFailed, upcasters_of
 from crdtmesh.sdk.actors.migrations import Migrations
 from crdtmesh.sdk.actors.state_schema import state_schema
 from crdtmesh.sdk.actors.type_aliases import without_aliases
 from crdtmesh.sdk.actors.type_hints import classes_named, classes_within
+from crdtmesh.sdk.actors.upcasting import RecordUpcast
 from crdtmesh.wire import payloads
 
 _GENERATED: Final = "a value lacks a field whose default factory may differ at each read; write the value again"
@@ -52,7 +54,10 @@ class StateReader:
     ) -> None:
         annotation = without_aliases(annotation)
         self._annotation = annotation
-        self.has_classes = any(map(is_record, [*classes_named(annotation), *classes_within(annotation)]))
+        classes = [*classes_named(annotation), *classes_within(annotation)]
+        self.has_classes = any(map(is_record, classes))
+        upcasters = {kind: upcasters_of(kind) for kind in classes if upcasters_of(kind)}
+        self._record_upcast = RecordUpcast(upcasters) if upcasters else None
         self._check = check_for(annotation, purpose)
         self.migrations = Migrations(annotation if has_versions else Any, name)
         self.type_url = self.migrations.current_url(base_url)
@@ -80,6 +85,8 @@ class StateReader:
         Raises:
             UpcastFailed: an upcaster failed, or the state has passed one that this type lacks.
         """
+        if not type_url and self._record_upcast is not None:
+            return self._record_upcast.apply(self._annotation, _copied(stored))
         if type_url in (self.type_url, ""):
             return stored
         self.migrations.check_readable(type_url)
@@ -107,9 +114,13 @@ class StateReader:
 
         Raises:
             Mismatch: it does not fit, or is a single-writer state that lacks a generated value. Its host will store
-                one, so this reader must not invent another. Nothing migrates a CRDT's value, so that gets a warning.
+                one, so this reader must not invent another. Nothing stores one in a CRDT, so that gets a warning.
             UpcastFailed: as for `migrated`, unless the type has no upcasters and all its fields are stored.
         """
+        with _converting(type_url):
+            return self._read(type_url, stored)
+
+    def _read(self, type_url: str, stored: Any) -> Any:
         if self._skips_version_check(type_url, stored):
             return self._check(_copied(stored))
         value = self._check(self.migrated(type_url, _copied(stored)))
@@ -151,13 +162,22 @@ class StateReader:
         """Returns what `read` returns, as plain data that also has the unknown fields. Raises as `read` does."""
         if self.format.is_current(type_url, stored) or self._skips_version_check(type_url, stored):
             return stored
-        value = self.read(type_url, stored)
+        with _converting(type_url):
+            return self._completed(type_url, stored)
+
+    def _completed(self, type_url: str, stored: Any) -> Any:
+        value = self._read(type_url, stored)
         if hasattr(value, "DESCRIPTOR"):
             return value
         fields, is_incomplete = self.format.present("", self.migrated(type_url, _copied(stored)))
         if not is_incomplete:
             return fields
         return fields | json_value(value) if isinstance(fields, dict) else json_value(value)
+
+
+def _converting(type_url: str) -> contextlib.AbstractContextManager[None]:
+    """Returns the context in which to convert a stored value. Only the value of a CRDT may have bytes."""
+    return contextlib.nullcontext() if type_url else payloads.carrying_bytes()
 
 
 def _comparable(value: Any) -> Any:

@@ -102,7 +102,7 @@ class _SchemaWriter:
         if self._requires_only_generated:
             return {"properties": properties, "required": [field.key for field in fields if _is_generated(field)]}
         for field in fields:
-            if field.is_written and not _computes_fields(kind) and (default := _fixed(field, by_alias)) is not _NONE:
+            if field.is_written and not computes_fields(kind) and (default := _fixed(field, by_alias)) is not _NONE:
                 properties[field.key]["default"] = default
         return {"properties": properties, "required": [field.key for field in fields if field.is_written]}
 
@@ -130,7 +130,7 @@ def _fields(annotation: Any, by_alias: bool | None) -> Iterator[_Field]:
             yield _Field(name, hint, field.default, None if field.default_factory is _NONE else field.default_factory)
 
 
-def _computes_fields(kind: Any) -> bool:
+def computes_fields(kind: Any) -> bool:
     """Whether a class has code that may replace a default by a value that depends on other fields."""
     validators = getattr(kind, "__pydantic_decorators__", None)
     has_validators = validators is not None and bool(validators.model_validators or validators.root_validators)
@@ -140,7 +140,7 @@ def _computes_fields(kind: Any) -> bool:
 def _fixed(field: _Field, by_alias: bool | None) -> Any:
     """Returns a field's default as JSON, or `_NONE` unless that is known without running the application's code."""
     factory: Any = field.factory
-    if has_fields(factory) and not _computes_fields(factory):
+    if has_fields(factory) and not computes_fields(factory):
         by_alias = _writes_aliases(factory, by_alias)
         parts = {each.key: _fixed(each, by_alias) for each in _fields(factory, by_alias) if each.is_written}
         return _NONE if _NONE in parts.values() or "root" in parts else parts

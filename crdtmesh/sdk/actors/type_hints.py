@@ -110,15 +110,6 @@ def models_with_extras(annotation: Any) -> list[str]:
     return sorted(model.__name__ for model in models if model.model_config.get("extra") == "allow")
 
 
-def excluded_fields(annotation: Any) -> list[str]:
-    """Returns the fields within an annotation that a Pydantic model leaves out of its JSON, as `Class.field`."""
-    models = filter(is_model, _classes_from([annotation], _parts_of))
-    kinds = _classes_from(list(models), _parts_of)
-    return sorted(
-        {f"{kind.__name__}.{name}" for kind in kinds for name, field in pydantic_fields(kind).items() if field.exclude}
-    )
-
-
 @functools.lru_cache(1_024)
 def known_keys(kind: Any) -> frozenset[str]:
     """Returns the JSON keys that a dataclass, TypedDict or Pydantic model declares, including aliases."""

@@ -96,8 +96,11 @@ class NestedUpcast:
         member = self._member_for(members, stored)
         kind = class_of(member)
         if kind in self._pending and not is_current(kind, stored):
-            stored = upcast(kind.__name__, stored, self._pending[kind])
+            stored = self._upcast(kind, stored)
         return self.within(member, stored)
+
+    def _upcast(self, kind: type, stored: Any) -> Any:
+        return upcast(kind.__name__, stored, self._pending[kind])
 
     def _member_for(self, members: list[Any], stored: Any) -> Any:
         """Returns the member of a union as which a value was stored; `Any` if there is none to upcast."""
@@ -129,6 +132,63 @@ class NestedUpcast:
             if each in self._pending or _has_all_fields(each, stored) or stored.keys() <= known_keys(each)
         }
         return [each for each, count in shared.items() if count == max(shared.values())]
+
+
+class RecordUpcast(NestedUpcast):
+    """Upcasts the objects in a CRDT's value. Hosts of all releases write those, so they have no version.
+
+    An object is upcast only if it both lacks a declared field and has an undeclared one, as after a rename.
+    """
+
+    def apply(self, annotation: Any, stored: Any) -> Any:
+        """Returns a value whose outdated objects are upcast, at any depth.
+
+        Raises:
+            UpcastFailed: the upcasters fail for such an object, or leave it outdated.
+        """
+        return self._part(annotation, stored)
+
+    def _member_for(self, members: list[Any], stored: Any) -> Any:
+        try:
+            return super()._member_for(members, stored)
+        except UpcastFailed:  # the choice matters only for an object that must be upcast
+            if any(_outdated_keys(class_of(each), stored) for each in members if class_of(each) in self._pending):
+                raise
+            return Any
+
+    def _upcast(self, kind: type, stored: Any) -> Any:
+        """Starts at each upcaster in turn, because it is unknown how many the object has passed."""
+        if not (keys := _outdated_keys(kind, stored)):
+            return stored
+        name, upcasters = kind.__name__, self._pending[kind]
+        results: list[Any] = []
+        failures: list[UpcastFailed] = []
+        for start in range(len(upcasters)):
+            try:
+                result = upcast(name, json_value(stored), upcasters[start:])
+            except UpcastFailed as failure:
+                failures.append(failure)
+                continue
+            if not _outdated_keys(kind, result) and result not in results:
+                results.append(result)
+        if len(results) == 1:
+            return results[0]
+        problem = f"a stored {name} has the undeclared field {keys[0]!r:.64} and lacks a declared one"
+        if results:
+            raise UpcastFailed(
+                f"{problem}, and it is unclear which upcasters it has passed; let each one raise for a value that "
+                "lacks the field that it converts"
+            )
+        if failures:
+            raise UpcastFailed(f"{problem}, and {failures[0]}") from failures[0].__cause__
+        raise UpcastFailed(f"{problem}, also after its upcaster; convert or remove that field there")
+
+
+def _outdated_keys(kind: Any, stored: Any) -> list[str]:
+    """Returns the undeclared keys of an object that also lacks a field of its class; otherwise nothing."""
+    if not (isinstance(stored, dict) and has_fields(kind)) or _is_root_model(kind) or _has_all_fields(kind, stored):
+        return []
+    return sorted(stored.keys() - known_keys(kind))
 
 
 def _is_root_model(kind: Any) -> bool:

@@ -196,7 +196,7 @@ async def test_serialization_alias_in_a_nested_model_does_not_lose_its_field() -
     assert [1, 2] == [await counter.add(), await counter.add()]
 
 
-def test_override_that_drops_an_action_is_warned_about() -> None:
+def test_override_that_drops_an_action_is_refused() -> None:
     class Base:
         @timer(every=1)
         def sweep(self, ctx: Context) -> None: ...
@@ -210,37 +210,9 @@ def test_override_that_drops_an_action_is_warned_about() -> None:
     class Deliberate(Base):
         sweep = None
 
-    with pytest.warns(UserWarning, match="Forgetful.sweep overrides an action of Base") as warned:
+    with pytest.raises(DefinitionError, match=r"Forgetful\.sweep overrides an action of Base"):
         System("s").actor("a")(Forgetful)
-    assert __file__ == warned[0].filename
     System("s").actor("a")(Deliberate)
-
-
-@dataclass
-class Unstored:
-    visits: int = field(default=0, init=False)
-
-
-@dataclass
-class Outer:
-    inner: list[Unstored] = field(default_factory=list)
-
-
-@dataclass
-class Derived:
-    count: int = 0
-    double: int = field(init=False)
-
-    def __post_init__(self) -> None:
-        self.double = 2 * self.count
-
-
-def test_state_field_that_is_not_stored_is_warned_about() -> None:
-    for state in (Unstored, Outer):
-        with pytest.warns(UserWarning, match="Unstored.visits has init=False") as warned:
-            System("s").actor("a", state=state)
-        assert __file__ == warned[0].filename
-    System("s").actor("a", state=Derived)
 
 
 def test_name_as_the_first_argument_of_action_is_explained() -> None:

@@ -1,7 +1,8 @@
 """Arguments, results, events and states arrive as they were sent, or are refused."""
 
 import math
-from dataclasses import dataclass
+from dataclasses import dataclass, make_dataclass
+from datetime import date
 from decimal import Decimal
 from typing import Annotated, Literal, TypedDict
 from uuid import uuid4
@@ -11,7 +12,7 @@ import pytest
 from pydantic import BaseModel, BeforeValidator, Field, PlainSerializer, PositiveInt, computed_field, model_validator
 from pydantic.alias_generators import to_camel
 
-from crdtmesh.sdk import System, action, applies
+from crdtmesh.sdk import DefinitionError, System, action, applies
 from crdtmesh.sdk.actors.advice import warn_once
 from crdtmesh.sdk.actors.binding import ArgumentUnreadable, BindingError, Signature
 from crdtmesh.sdk.actors.call_options import answer_as
@@ -97,19 +98,80 @@ def test_model_drops_an_unknown_field_of_queued_work_only_if_it_says_so():
         received(Cart, sent, is_queued=True)
 
 
+def answered(annotation, value):
+    return answer_as(*encode(value), annotation, "a")
+
+
 @pytest.mark.parametrize(
-    ("annotation", "sent", "read", "warning"),
+    ("annotation", "sent", "message"),
     [
-        (Deposit | Withdrawal, Withdrawal(5), Deposit(5), "fits both Deposit and Withdrawal"),
-        (Parcel, Parcel(content=Gift()), Parcel(content=Item()), "same fields was read as Item"),
-        (Cart, Cart(items=[Voucher(code="X7")]), Cart(items=[Item()]), "a subclass of Item"),
+        (Deposit | Withdrawal, Withdrawal(5), "fits both Deposit and Withdrawal"),
+        (Parcel, Parcel(content=Gift()), "same fields would be read as Item"),
     ],
 )
-@pytest.mark.parametrize("receive", [received, lambda kind, value: answer_as(*encode(value), kind, "a")])
-def test_argument_or_result_that_arrives_as_another_class_warns_once(annotation, sent, read, warning, receive, caplog):
-    assert [read, read] == [receive(annotation, sent) for _ in range(2)]
-    (message,) = caplog.messages
-    assert warning in message
+@pytest.mark.parametrize("receive", [received, answered])
+def test_argument_or_result_that_would_arrive_as_a_class_with_equal_fields_is_refused(
+    annotation, sent, message, receive
+):
+    with pytest.raises((BindingError, PayloadError), match=f"{message}; give them a Literal field"):
+        receive(annotation, sent)
+
+
+def declare_action(annotation):
+    @System("shop").actor("account")
+    class Account:
+        @action
+        def book(self, ctx, entry: annotation): ...
+
+
+@pytest.mark.parametrize(
+    "annotation",
+    [
+        Deposit | Withdrawal,
+        Item | Gift | None,
+        dict[str, list[Deposit | Withdrawal]],
+        make_dataclass("Booking", [("entry", Deposit | Withdrawal)]),
+    ],
+)
+def test_parameter_with_a_union_of_equal_classes_is_refused_at_its_declaration(annotation):
+    with pytest.raises(
+        DefinitionError, match=r"'book': parameter 'entry': \w+ and \w+ have the same fields; .*Literal"
+    ):
+        declare_action(annotation)
+
+
+def test_union_is_accepted_if_a_literal_or_a_constraint_tells_its_classes_apart():
+    paid, taken = (make_dataclass(name, [("cents", int), ("kind", Literal[name], name)]) for name in ("Paid", "Taken"))
+    refund = make_dataclass("Refund", [("cents", pydantic.NegativeInt)])
+    for annotation, value in ((paid | taken, taken(5)), (Deposit | refund, refund(-5))):
+        declare_action(annotation)
+        assert value == received(annotation, value)
+    assert paid(5) == received(paid | taken, {"cents": 5}, is_queued=True)  # as it was stored without the field
+
+
+def test_stored_state_with_a_union_of_equal_classes_opens():
+    kind = make_dataclass("Account", [("last", Deposit | Withdrawal)])
+    seen = []
+    after_turns(kind, encode({"last": {"cents": 5}}), lambda state: seen.append(state.last))
+    assert [Deposit(5)] == seen
+
+
+def test_subclass_with_further_fields_is_refused_as_an_argument_and_is_its_base_as_a_result(caplog):
+    sent = Cart(items=[Voucher(code="X7")])
+    with pytest.raises(BindingError, match=r'a subclass of Item .* union, or set extra="ignore"'):
+        received(Cart, sent)
+    assert Cart(items=[Item()]) == answered(Cart, sent)
+    assert [] == caplog.messages
+
+
+def test_subclass_is_an_argument_if_it_adds_no_field_or_its_base_ignores_extras():
+    class Lenient(BaseModel, extra="ignore"): ...
+
+    class Coded(Lenient):
+        code: str = ""
+
+    assert Item(cents=5) == received(Item, Gift(cents=5))
+    assert Lenient() == received(Lenient, Coded(code="X7"))
 
 
 def test_state_that_would_lose_data_is_refused():
@@ -118,10 +180,19 @@ def test_state_that_would_lose_data_is_refused():
 
 
 @pytest.mark.parametrize("kind", [dict, dict[str, str]])
-def test_number_as_a_key_replaces_the_stored_string(kind, caplog):
-    turns = [lambda state, place=place: state.update({7: place}) for place in ("hall", "shop", "yard")]
-    assert {"7": "yard"} == decode(*after_turns(kind, encode({}), *turns))
-    assert 1 == len(caplog.messages)
+@pytest.mark.parametrize("key", [7, 0.5, True, None, date(2030, 1, 2), uuid4()], ids=lambda key: type(key).__name__)
+def test_key_that_would_come_back_as_text_fails_its_turn(kind, key):
+    with pytest.raises(PayloadError, match=r"would be read back as .*; use text as the key"):
+        after_turns(kind, encode({}), lambda state: state.update({key: "hall"}))
+
+
+def test_key_of_a_declared_type_is_stored():
+    class Rooms(BaseModel):
+        by_number: dict[int, str] = {}
+
+    stored = after_turns(Rooms, encode({}), lambda state: state.by_number.update({7: "hall"}))
+    assert {"by_number": {"7": "hall"}} == decode(*stored)
+    assert {"2030-01-02": 1} == decode(*after_turns(dict[date, int], encode({}), lambda _: {date(2030, 1, 2): 1}))
 
 
 @pytest.mark.parametrize("stored", [{}, {"unit_price": 1}, {"unitPrice": 1}])
@@ -141,22 +212,6 @@ def test_write_to_an_aliased_field_of_a_pydantic_dataclass_is_stored(stored):
 
     changed = after_turns(Order, encode({"first_line": stored}), raise_price, raise_price)
     assert {"first_line": {"unit_price": 3}, "total_cents": 5} == decode(*changed)
-
-
-def test_excluded_field_of_a_state_is_not_stored_and_warns_once(caplog):
-    class Login(BaseModel):
-        name: str = ""
-        password: str = Field("", exclude=True)
-
-    @dataclass
-    class Logins:
-        all: list[Login] | None = None
-
-    for state in (Logins, Login):
-        System("shop").actor("logins", state=state)
-    (message,) = caplog.messages
-    assert "Login.password has exclude=True" in message
-    assert {"name": "ann"} == decode(*after_turns(Login, encode({}), lambda _: Login(name="ann", password="x")))
 
 
 def test_state_that_allows_extra_fields_warns_and_keeps_them_in_a_copy(caplog):

@@ -93,7 +93,7 @@ def test_a_projection_declares_its_sources_and_has_a_state_for_its_offsets() -> 
         ("paid", "Paid", {"cents": 3}, [Paid(3)]),
         ("paid", "", {"cents": 3}, [Paid(3)]),
         ("optional", "Put", {"item": "milk"}, [Put("milk")]),
-        ("wrapped", "Added", {"item": "milk"}, [Put("milk")]),
+        ("wrapped", "Put", {"item": "milk"}, [Put("milk")]),
         ("optional", "", None, [None]),
         ("wrapped", "Taken", {"item": "milk"}, [Taken("milk")]),
         ("noted", "Paid", {"cents": 3}, [{"cents": 3}]),
@@ -217,6 +217,6 @@ async def test_direct_call_of_a_handler_still_needs_its_argument() -> None:
         await result_without_a_value("of_a_number", is_event=False)
 
 
-def test_optional_annotation_reads_another_class_by_its_fields_and_warns(caplog: pytest.LogCaptureFixture) -> None:
-    assert [Put("milk")] == seen("optional", "ItemAdded", {"item": "milk"})
-    assert "ItemAdded events are read as Put" in caplog.text
+@pytest.mark.parametrize("action_name", ["optional", "wrapped"])
+def test_annotation_with_none_or_a_new_type_ignores_another_class_with_the_same_fields(action_name: str) -> None:
+    assert [] == seen(action_name, "ItemAdded", {"item": "milk"})

@@ -11,7 +11,6 @@ import pytest
 from pydantic import BaseModel
 
 from crdtmesh.sdk import CallError, Context, FWWRegister, LWWMap, LWWRegister, MVRegister, System, action, evolves
-from crdtmesh.sdk.actors.advice import warn_once
 from crdtmesh.testing import ActorTestKit
 from crdtmesh.wire.payloads import PayloadError
 
@@ -125,14 +124,32 @@ async def test_sql_parameters_have_the_format_of_stored_fields():
             assert 1 == len(copy.sql("SELECT * FROM items WHERE price = :price", price=Decimal("1.50")))
 
 
-@pytest.mark.parametrize(("fields", "warnings"), [({"price": "2.00"}, 0), ({"price": b"2", "colour": "red"}, 1)])
-async def test_dict_is_stored_as_it_is_where_a_class_is_declared(fields, warnings, caplog):
-    warn_once.cache_clear()
+async def test_dict_is_stored_as_it_is_where_a_class_is_declared():
+    fields = {"price": "2.00"}
     async with running(LWWMap[Product], lambda state: state.put("tea", fields)) as kit:
         await kit.invoke("shop", "items", "run")
         await kit.map("shop", "items", of=Product).put("milk", fields)
         assert {"tea": fields, "milk": fields} == await kit.map("shop", "items").get()
-    assert warnings == sum("does not fit Product" in each for each in caplog.messages)
+
+
+@pytest.mark.parametrize("fields", [{"price": "cheap"}, {"tags": [1]}, {"prize": "2.00"}])
+async def test_dict_that_does_not_fit_is_refused_and_leaves_the_map_readable(fields):
+    async with running(LWWMap[Product], lambda state: state.put("tea", fields)) as kit:
+        products = kit.map("shop", "items", of=Product)
+        with pytest.raises(CallError, match="Product"):
+            await kit.invoke("shop", "items", "run")
+        with pytest.raises(PayloadError, match="does not fit Product"):
+            await products.put("milk", fields)
+        assert {} == await products.get()
+
+
+async def test_stored_dict_that_does_not_fit_can_be_removed_and_replaced():
+    unfit = {"price": "cheap"}
+    async with running(None) as kit:
+        await kit.set("shop", "all").add(unfit)
+        await kit.register("shop", "offer").swap(unfit)
+        assert () == await kit.set("shop", "all", of=Product).remove(unfit)
+        assert (await kit.register("shop", "offer", of=Product).compare_and_set(unfit, Product())).applied
 
 
 async def test_event_class_with_an_upcaster_can_be_the_value_of_a_map():
