@@ -138,7 +138,7 @@ def _contract_project(name: str) -> Project:
         calls=f"{CONTRACT_CALL}\ncurl 127.0.0.1:9001/v1/guests",
         flags=contract_flags(name, "protos"),
         deployed_flags=contract_flags(name, deployed),
-        variables=f" CRDTMESH_SYSTEM={name} \\\n    CRDTMESH_PROTOS={deployed} CRDTMESH_STRICT_CONTRACTS=true",
+        variables=f" CRDTMESH_SYSTEM={name} \\\n    CRDTMESH_PROTOS={deployed}",
         dependencies="".join(f', "{each}"' for each in _CONTRACT_TOOLS),
         readme_part=text_of("contract/README.part.in", name=name, package=package),
         pyproject_part=text_of("contract/pyproject.part.in", name=name),

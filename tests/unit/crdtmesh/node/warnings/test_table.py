@@ -28,7 +28,7 @@ def told(source: str) -> Iterator[tuple[str, set[str]]]:
 def test_each_warning_is_raised_with_its_fields() -> None:
     found = [each for path in NODE.rglob("*.py") for each in told(path.read_text())]
     # For these warnings, the caller picks one of several and passes the fields of all of them.
-    chosen = {"OLDER_VERSION", "OLDER_AFTER_UPGRADE"}
+    chosen = {"OLDER_VERSION", "OLDER_AFTER_UPGRADE", "NEWER_VERSION", "UNSUPPORTED_VERSION"}
     chosen |= {"WORK_STUCK", "WORK_WITHOUT_HOST"}
     assert {row.name for row in Condition} == {name for name, _ in found} | chosen
     for name, facts in found:

@@ -163,13 +163,12 @@ async def test_failed_job_reports_the_traceback_of_its_handler(host):
 
 
 @pytest.mark.slow
-async def test_invalid_argument_is_final_only_for_an_action_with_a_retry_policy(host):
+async def test_invalid_argument_is_reported_as_unreadable_with_and_without_a_retry_policy(host):
     await host.start()
-    finals = []
     for turn, action in enumerate(("retried", "unretried"), 1):
         await host.send(turn, action)
-        finals += [failure.is_final for failure in (await host.stream.next()).failures]
-    assert [True, False] == finals
+        (failure,) = (await host.stream.next()).failures
+        assert failure.is_unreadable
 
 
 @pytest.mark.slow
