@@ -1,4 +1,4 @@
-"""Sets the version of the Python package and of the Go and TypeScript SDKs: `python scripts/set_version.py 1.2.3`."""
+"""Sets the version of the Python package and of the Go and TypeScript SDKs: `python scripts/set_version.py 2.3.4`."""
 
 from __future__ import annotations
 
@@ -18,8 +18,21 @@ PLACES: Final = {
     "sdks/typescript/src/version.ts": r"^export const VERSION = '",
     "sdks/typescript/package.json": r'^  "version": "',
     "sdks/typescript/package-lock.json": r'"name": "crdtmesh",\s+"version": "',
-    "docs/guides/languages.md": r"-require \S+@v|/crdtmesh-",
+    "docs/guides/languages.md": r"/crdtmesh-",
 }
+# The same for the version of the Go module.
+GO_MODULE_PLACES: Final = {
+    "crdtmesh/cli/actors/project/go/go.mod.in": r"^require \S+ v",
+    "docs/guides/languages.md": r"-require \S+@v",
+}
+
+
+def go_module_version(version: str) -> str:
+    """Returns the Go module's version for a release. It stays at v1, because v2 would need another import path."""
+    major, minor, patch = version.split(".")
+    if major != "2":
+        raise ValueError(f"no version of the Go module is defined for {version}; extend go_module_version")
+    return f"1.{int(minor) + 1}.{patch}"
 
 
 def set_version(root: Path, version: str) -> None:
@@ -29,13 +42,13 @@ def set_version(root: Path, version: str) -> None:
         ValueError: the version is malformed, or a file has no version where one is expected. No file was changed.
     """
     if not re.fullmatch(_VERSION, version):
-        raise ValueError(f"expected a version such as 1.2.3, got {version!r}")
-    texts = {}
-    for name, before in PLACES.items():
-        text = (root / name).read_text(encoding="utf-8")
-        texts[name], count = re.subn(rf"(?m)({before}){_VERSION}", rf"\g<1>{version}", text)
-        if not count:
-            raise ValueError(f"found no version in {name}")
+        raise ValueError(f"expected a version such as 2.3.4, got {version!r}")
+    texts = {name: (root / name).read_text(encoding="utf-8") for name in PLACES | GO_MODULE_PLACES}
+    for places, number in ((PLACES, version), (GO_MODULE_PLACES, go_module_version(version))):
+        for name, before in places.items():
+            texts[name], count = re.subn(rf"(?m)({before}){_VERSION}", rf"\g<1>{number}", texts[name])
+            if not count:
+                raise ValueError(f"found no version in {name}")
     for name, text in texts.items():
         (root / name).write_text(text, encoding="utf-8")
 

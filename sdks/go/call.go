@@ -122,9 +122,6 @@ func (a Actor) prepare(ctx context.Context, action string, argument any, options
 	if ctx.Err() != nil {
 		return call{}, contextError(ctx.Err(), false)
 	}
-	if err := a.mesh.checkOptions(ctx, chosen.metadata); err != nil {
-		return call{}, err
-	}
 	deadline, hasDeadline := ctx.Deadline()
 	if !hasDeadline {
 		deadline = time.Now().Add(defaultTimeout)

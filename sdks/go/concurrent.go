@@ -2,7 +2,6 @@ package crdtmesh
 
 import (
 	"fmt"
-	"log/slog"
 	"slices"
 
 	"example.com/crdtmesh/internal/wire"
@@ -17,7 +16,7 @@ const (
 // Concurrent lets the calls of a [Stateless] actor overlap, each in a goroutine of its own. A call runs at the node that
 // received it, if that node has a host. The optional limit is how many calls this host runs at once, for all actions and
 // instances together: 256 by default, and at most 4096. Further calls wait. Actions of [ActorType.ListenInOrder] still
-// take one call at a time. On a node before version 0.6.0 all actions do, and the host logs a warning.
+// take one call at a time.
 func (a *ActorType[S]) Concurrent(limit ...int) *ActorType[S] {
 	a.concurrency = concurrentDefault
 	if len(limit) > 0 {
@@ -45,21 +44,11 @@ func (a *ActorType[S]) declareConcurrency(declared *wire.Actor) error {
 	return nil
 }
 
-// overlaps reports whether a call of an actor's action runs beside its other calls.
-func (t *turns) overlaps(actor *cell, action string) bool {
-	if !t.knowsConcurrent || actor.definition == nil {
+// overlaps reports whether a call of an action runs beside the actor's other calls.
+func (c *cell) overlaps(action string) bool {
+	if c.definition == nil {
 		return false
 	}
-	handle := actor.definition.handlers[action]
+	handle := c.definition.handlers[action]
 	return handle != nil && handle.overlaps
-}
-
-// warnOfSerialActors reports the concurrent actors of a host whose node is too old for them.
-func (h *Host) warnOfSerialActors() {
-	for _, name := range sortedKeys(h.actors) {
-		if h.actors[name].declared.GetMetadata().GetTags()[concurrentTag] != "" {
-			const text = "crdtmesh: actor %s takes one call at a time, because Concurrent needs a node of version 0.6.0"
-			slog.Warn(fmt.Sprintf(text, name))
-		}
-	}
 }

@@ -26,15 +26,6 @@ func TestConcurrentIsRefusedWithAStateOrAnInvalidLimit(t *testing.T) {
 	}
 }
 
-func TestCallsDoNotOverlapOnAnOlderNode(t *testing.T) {
-	actor := NewActor("quotes", Stateless).Concurrent().Handle("price", func(context.Context, *None) error { return nil })
-	defined, err := actor.definition("shop")
-	expectEqual(t, nil, err)
-	for _, isKnown := range []bool{false, true} {
-		expectEqual(t, isKnown, (&turns{knowsConcurrent: isKnown}).overlaps(&cell{definition: defined}, "price"))
-	}
-}
-
 func TestTestActorOverlapsTheCallsOfAConcurrentActor(t *testing.T) {
 	handed := make(chan int)
 	door := NewTestActor("shop", NewActor("door", Stateless).Concurrent().

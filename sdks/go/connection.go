@@ -31,14 +31,11 @@ const (
 
 // connection is the HTTP/2 client for one address.
 type connection struct {
-	address          string
-	url              string
-	isName           bool // the host is a name, which may resolve to several nodes, as a Kubernetes Service does
-	open             func() *http.Client
-	http             atomic.Pointer[http.Client]
-	isOlder          atomic.Bool // the node lacks the features of version 0.3.0
-	knowsRates       atomic.Bool
-	knowsInitEffects atomic.Bool
+	address string
+	url     string
+	isName  bool // the host is a name, which may resolve to several nodes, as a Kubernetes Service does
+	open    func() *http.Client
+	http    atomic.Pointer[http.Client]
 
 	given       credentials                 // from the options
 	credentials atomic.Pointer[credentials] // completed from the environment
@@ -208,7 +205,7 @@ func unary[Q, A any](ctx context.Context, c *connection, method string, request 
 	return answer.Msg, nil
 }
 
-// checkVersion returns an error if the node is older than this SDK, because it may lack features.
+// checkVersion returns an error if the node is too old for this SDK.
 func (c *connection) checkVersion(ctx context.Context) error {
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
@@ -216,12 +213,9 @@ func (c *connection) checkVersion(ctx context.Context) error {
 	if err != nil { // "forbidden" means an unknown token, because every role may ask for the status
 		return err
 	}
-	c.knowsRates.Store(status.GetKnowsRates())
-	c.knowsInitEffects.Store(status.GetKnowsInitEffects())
-	c.isOlder.Store(isOlder(status.GetVersion(), "0.3.0"))
-	// Builds from before the first SDK have the same version number as its release, but report no majority.
-	if isOlder(status.GetVersion(), nodeVersionMin) || status.GetMajority() == nil {
-		return notApplied("old_node", "the node at %s is older than this SDK (%s); update the node, or use the SDK of its version", c.address, Version)
+	if isTooOld(status.GetVersion()) {
+		const advice = "upgrade it to " + nodeVersionMin + " or later, or use the SDK of its version"
+		return notApplied("old_node", "the node at %s has version %s: %s", c.address, status.GetVersion(), advice)
 	}
 	return nil
 }

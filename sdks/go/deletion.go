@@ -11,8 +11,7 @@ import "fmt"
 // A waiting message, a job's reply or a client's schedule creates the instance again, unless its action finds the
 // initial state and calls Delete.
 //
-// Delete panics unless the actor is an instance of a template with a state from [Own]. The turn fails until all nodes
-// have version 0.7.0.
+// Delete panics unless the actor is an instance of a template with a state from [Own].
 func (t *Turn) Delete() {
 	if cause := t.whyNotDeletable(); cause != "" {
 		panic(fmt.Sprintf("actor %s cannot delete itself, because %s", t.self, cause))
@@ -31,8 +30,6 @@ func (t *Turn) whyNotDeletable() string {
 		return "it writes its state without a majority"
 	case t.action == t.definition.initAction:
 		return t.action + " is its init action"
-	case t.turns.lacksDeletion:
-		return "that needs version 0.7.0 on all nodes"
 	}
 	return ""
 }

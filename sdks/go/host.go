@@ -116,16 +116,6 @@ func (h *Host) serve(node *connection) (hasServed bool, err error) {
 	if err := node.prepare(ctx); err != nil {
 		return false, err
 	}
-	// This comes before the registration, because the node would send queued work at once, and charge it an attempt.
-	if option := h.newerOption(); option != "" && node.isOlder.Load() {
-		return false, fmt.Errorf("%w of %s: %s needs version 0.3.0 on all nodes", errRefused, h.system, option)
-	}
-	if h.hasTag(initEffectsTag) && !node.knowsInitEffects.Load() {
-		return false, fmt.Errorf("%w of %s: InitEffects needs a node of version 1.0.0", errRefused, h.system)
-	}
-	if h.hasTag(ratesTag) && !node.knowsRates.Load() {
-		return false, fmt.Errorf("%w of %s: a rate limit needs a node of version 0.5.0", errRefused, h.system)
-	}
 	var flags []string
 	if h.mesh.calls.hasOther { // a node whose store does not work then sends this host away
 		flags = []string{"crdtmesh-movable"}
@@ -170,14 +160,4 @@ func (h *Host) registration() *wire.RegistrationRequest {
 		},
 		ActorSystem: &wire.ActorSystem{Name: h.system, Registry: &wire.Registry{Actors: actors}},
 	}
-}
-
-// hasTag reports whether any of the host's actors declares a tag.
-func (h *Host) hasTag(name string) bool {
-	for _, defined := range h.actors {
-		if defined.declared.GetMetadata().GetTags()[name] != "" {
-			return true
-		}
-	}
-	return false
 }

@@ -1,8 +1,10 @@
 package crdtmesh
 
 // This file reads stored messages with an invalid value in protobuf's JSON mapping, such as `"createdAt": 1798797600000`.
-// Hosts up to 0.7.0 ignored such fields, and nobody can send a state again, so the field reads as unset and is preserved
-// like an unknown one. A value that those hosts refused stays unreadable, because a later release may have written it.
+//
+// stored data: hosts up to 0.7.0 ignored such fields. Nobody can send a state again, so the field reads as unset and is
+// preserved like an unknown one. A value that those hosts refused stays unreadable, because a later release may have
+// written it.
 
 import (
 	"encoding/json"

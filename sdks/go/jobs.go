@@ -87,15 +87,9 @@ func Submit(ctx context.Context, actor Actor, action string, argument any, optio
 	if err != nil {
 		return job, notApplied("invalid_request", "%v", err)
 	}
-	if err := actor.mesh.checkOptions(ctx, request.GetMetadata()); err != nil {
-		return job, err
-	}
 	// The ID makes the submission idempotent, so it is retried after transient errors.
-	response, err := patiently[wire.InvocationRequest, wire.InvocationResponse](ctx, actor.mesh, "crdtmesh.v1.Actors/Invoke", request, 0)
-	if err != nil {
-		return job, err
-	}
-	return job, requireStored(request.GetMetadata()[storeMetadata], response.GetStatus().GetMessage())
+	_, err = patiently[wire.InvocationRequest, wire.InvocationResponse](ctx, actor.mesh, "crdtmesh.v1.Actors/Invoke", request, 0)
+	return job, err
 }
 
 // Submit submits a job after this turn is committed, and returns the job's ID. See [Submit]. It panics, which fails

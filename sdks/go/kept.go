@@ -40,14 +40,13 @@ func (m *Mesh) KeptCalls(ctx context.Context) ([]KeptCall, error) {
 func (m *Mesh) AllKeptCalls(ctx context.Context) ([]KeptCall, error) {
 	var calls []KeptCall
 	for token := ""; ; {
-		// A node up to 0.9.0 ignores the token, and uses the offset instead.
-		page, err := m.listCalls(ctx, &wire.ListKeptCallsRequest{PageToken: &token, Offset: uint32(len(calls))})
+		page, err := m.listCalls(ctx, &wire.ListKeptCallsRequest{PageToken: &token})
 		if err != nil {
 			return nil, err
 		}
 		calls = append(calls, m.keptCallsIn(page)...)
 		token = page.GetNextPageToken()
-		if token == "" && (page.GetKnowsPages() || len(page.GetCalls()) == 0 || uint64(len(calls)) >= page.GetCount()) {
+		if token == "" {
 			return calls, nil
 		}
 	}
@@ -56,7 +55,7 @@ func (m *Mesh) AllKeptCalls(ctx context.Context) ([]KeptCall, error) {
 func (m *Mesh) listCalls(ctx context.Context, request *wire.ListKeptCallsRequest) (*wire.ListKeptCallsResponse, error) {
 	page, err := ask[wire.ListKeptCallsRequest, wire.ListKeptCallsResponse](ctx, m, "crdtmesh.v1.Actors/KeptCalls", request)
 	if nodes := page.GetIncompleteNodes(); len(nodes) > 0 {
-		slog.Warn("crdtmesh: the list may lack timers of silent or older nodes", "nodes", nodes)
+		slog.Warn("crdtmesh: the list may lack timers of silent nodes", "nodes", nodes)
 	}
 	return page, err
 }

@@ -25,13 +25,25 @@ type fakeNode struct {
 	consumers chan *connect.BidiStream[wire.ConsumeBatch, wire.KeptMessage]
 }
 
-func newFakeNode(t *testing.T) *fakeNode { return newFakeNodeOf(t, Version) }
+func newFakeNode(t *testing.T) *fakeNode {
+	node := startFakeNode(t, Version)
+	var err error
+	if node.mesh, err = Connect(t.Context(), At(node.Listener.Addr().String())); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		node.die()
+		node.mesh.Close()
+	})
+	return node
+}
 
-func newFakeNodeOf(t *testing.T, version string) *fakeNode {
+// startFakeNode starts a node that has no client yet.
+func startFakeNode(t *testing.T, version string) *fakeNode {
 	routes := http.NewServeMux()
 	const status = "/crdtmesh.v1.Cluster/Status"
 	routes.Handle(status, connect.NewUnaryHandlerSimple(status, func(context.Context, *wire.StatusRequest) (*wire.StatusResponse, error) {
-		return &wire.StatusResponse{Version: version, Majority: &wire.MajorityStatus{}}, nil
+		return &wire.StatusResponse{Version: version}, nil
 	}))
 	node := &fakeNode{
 		Server:    httptest.NewUnstartedServer(routes),
@@ -43,14 +55,7 @@ func newFakeNodeOf(t *testing.T, version string) *fakeNode {
 	node.Config.Protocols = new(http.Protocols)
 	node.Config.Protocols.SetUnencryptedHTTP2(true)
 	node.Start()
-	var err error
-	if node.mesh, err = Connect(t.Context(), At(node.Listener.Addr().String())); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		node.die()
-		node.mesh.Close()
-	})
+	t.Cleanup(node.die)
 	return node
 }
 

@@ -1,12 +1,8 @@
 package crdtmesh
 
 import (
-	"context"
 	"errors"
-	"strings"
 	"testing"
-
-	"example.com/crdtmesh/internal/wire"
 )
 
 func TestSubmitNamesTheReplyAction(t *testing.T) {
@@ -27,22 +23,5 @@ func TestReplyActionGetsTheJobsIDAndRefusal(t *testing.T) {
 	var failure *Error
 	if !errors.As(turn.JobError(), &failure) || failure.Reason != "declined" || failure.Outcome != NotApplied {
 		t.Errorf("expected a refusal, got %#v", failure)
-	}
-}
-
-func TestOptionsThatAnOlderNodeWouldIgnoreAreRefused(t *testing.T) {
-	node := newFakeNodeOf(t, "0.2.0")
-	order := node.mesh.Actor("shop", "42").Of("order")
-	_, err := Call[int](t.Context(), order, "show", nil, Existing())
-	_, stream := node.serve(t, NewActor("work", Own[int]).Handle("do", func(ctx context.Context, _ *Opaque[int]) error {
-		TurnOf(ctx).Submit(order, "charge", nil, WithAnswers("do"))
-		return nil
-	}), &wire.TurnExtra{Turn: 1})
-	_, _ = stream.Receive() // the registration
-	batch, _ := stream.Receive()
-	for i, err := range []error{err, Send(t.Context(), order, "show", nil, Existing()), errors.New(at(batch.GetFailures(), 0).GetMessage())} {
-		if err == nil || !strings.Contains(err.Error(), "0.3.0") {
-			t.Errorf("case %d: expected an error that names the version, got %v", i, err)
-		}
 	}
 }

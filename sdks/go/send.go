@@ -42,20 +42,11 @@ func WithCallID(id string) CallOption {
 
 // StoredAt makes a call durable, and makes [Send] or [Submit] wait until it is stored at a consistency level. With
 // "majority", the work survives the loss of the accepting node's disk. It has no effect on the calls of a [Turn].
-// It needs a node of version 0.3.0.
 func StoredAt(level string) CallOption {
 	return func(t *terms) {
 		WithMetadata(storeMetadata, level)(t)
 		t.scheduled = max(1, t.scheduled)
 	}
-}
-
-// requireStored returns an error unless the node has confirmed the level. A node of version 0.2.0 confirms none.
-func requireStored(level, confirmed string) error {
-	if level == "" || level == "local" || confirmed == level {
-		return nil
-	}
-	return maybeApplied("invalid_request", `level %q needs a node of version 0.3.0; this node has accepted the work at level "local"`, level)
 }
 
 // Send makes a one-way call, and returns when the call is in the actor's mailbox. With [After] or [AtTime], the call is
@@ -68,14 +59,8 @@ func Send(ctx context.Context, actor Actor, action string, argument any, options
 	if err != nil {
 		return notApplied("invalid_request", "%v", err)
 	}
-	if err := actor.mesh.checkOptions(ctx, request.GetMetadata()); err != nil {
-		return err
-	}
-	response, err := ask[wire.InvocationRequest, wire.InvocationResponse](ctx, actor.mesh, "crdtmesh.v1.Actors/Invoke", request)
-	if err != nil {
-		return err
-	}
-	return requireStored(request.GetMetadata()[storeMetadata], response.GetStatus().GetMessage())
+	_, err = ask[wire.InvocationRequest, wire.InvocationResponse](ctx, actor.mesh, "crdtmesh.v1.Actors/Invoke", request)
+	return err
 }
 
 // invocation builds the request for a one-way call.

@@ -3,7 +3,6 @@ package crdtmesh
 import (
 	"context"
 	"errors"
-	"slices"
 	"time"
 
 	"example.com/crdtmesh/internal/wire"
@@ -174,16 +173,10 @@ func (k Key) Contains(ctx context.Context, typeName string, element any, options
 	if read == nil {
 		return false, err
 	}
-	if key, isText := fromData(wanted).(string); isText && read.GetData().GetMap() != nil {
-		_, found := read.GetData().GetMap().GetEntries()[key]
-		return found, nil
-	}
-	name := identity(wanted)
-	isWanted := func(item *wire.Data) bool { return identity(item) == name }
-	return slices.ContainsFunc(read.GetData().GetList().GetItems(), isWanted), nil
+	return len(read.GetData().GetMap().GetEntries())+len(read.GetData().GetList().GetItems()) > 0, nil
 }
 
-// fetch returns the value, or nil if the entry does not exist. If parts are named, only an older node sends the others.
+// fetch returns the value, or nil if the entry does not exist. If parts are named, it has only those.
 func (k Key) fetch(ctx context.Context, typeName string, parts []*wire.Data, options []StateOption) (*wire.Value, error) {
 	chosen := termsOf(options)
 	before := chosen.session.tokens(k.system)

@@ -61,11 +61,8 @@ func (m *Mesh) publish(ctx context.Context, request *wire.PublishRequest, messag
 	if turn := TurnOf(ctx); turn != nil {
 		request.Traceparent, request.Tracestate = turn.Traceparent(), turn.metadata[tracestateMetadata]
 	}
-	response, err := ask[wire.PublishRequest, wire.PublishResponse](ctx, m, "crdtmesh.v1.Actors/Publish", request)
-	if err != nil {
-		return err
-	}
-	return requireStored(request.GetWrite(), response.GetWrite())
+	_, err = ask[wire.PublishRequest, wire.PublishResponse](ctx, m, "crdtmesh.v1.Actors/Publish", request)
+	return err
 }
 
 // CreateSubscription creates a named subscription before its reader runs, so that durable messages wait for [Consume]. It returns false
@@ -134,9 +131,6 @@ func consume[T any](ctx context.Context, mesh *Mesh, first *wire.ConsumeBatch) i
 	first.ReturnsMessages = true
 	return func(yield func(KeptMessage[T], error) bool) {
 		err := again(ctx, mesh, func(ctx context.Context, node *connection, reached func()) error {
-			if first.GetPrefetch() > 0 && node.isOlder.Load() {
-				return notApplied("invalid_request", "a prefetch limit needs version 0.3.0 on all nodes")
-			}
 			reader, err := openReader(ctx, mesh, node, first)
 			if err != nil {
 				return err

@@ -70,8 +70,4 @@ func TestHandlerGetsTheNodeNameOfItsTestActor(t *testing.T) {
 	turn, err := till.Call(t.Context(), "where", nil)
 	expectEqual(t, nil, err)
 	expectEqual(t, "north", turn.Result)
-
-	till.NodeName = "" // as from an older node
-	_, err = till.Call(t.Context(), "where", nil)
-	expectEqual(t, true, err != nil)
 }

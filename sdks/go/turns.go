@@ -26,15 +26,12 @@ type turns struct {
 	busy    chan *cell    // passes actors with work to idle workers
 	idle    atomic.Int32  // number of idle workers
 
-	isNodeOlder     bool   // the node lacks the features of version 0.3.0
-	knowsConcurrent bool   // the node enforces the limits of concurrent actors
-	lacksDeletion   bool   // the node would ignore Turn.Delete
-	nodeRun         string // identifies the node's process
-	nodeName        string // empty if an older node has sent none
-	aliases         aliases
-	failures        failureLog
-	slots           actionSlots
-	streams         streamingCalls
+	nodeRun  string // identifies the node's process
+	nodeName string
+	aliases  aliases
+	failures failureLog
+	slots    actionSlots
+	streams  streamingCalls
 
 	shutdown *latch      // closed when the host or its node begins to shut down
 	hasLeft  atomic.Bool // the node sends no further turns
@@ -63,12 +60,7 @@ func newTurns(ctx context.Context, host *Host, stream stream[wire.HostBatch, wir
 
 // run serves until the stream ends. It keeps reading after `left`, because the node may still cancel turns, or die.
 func (t *turns) run(batch *wire.TurnBatch) error {
-	t.isNodeOlder = !batch.GetKnowsRenames()
-	t.lacksDeletion = !batch.GetKnowsDeletion()
 	t.nodeRun, t.nodeName, t.aliases = batch.GetNode(), batch.GetNodeName(), batch.GetAliases()
-	if t.knowsConcurrent = batch.GetKnowsConcurrent(); !t.knowsConcurrent {
-		t.host.warnOfSerialActors()
-	}
 	go t.write()
 	defer t.streams.close()
 	for {
@@ -301,7 +293,7 @@ func (t *turns) start(batch *wire.TurnBatch, i int, extra *wire.TurnExtra) error
 	if extra.GetMetadata()[jobMetadata] != "" && cell.definition != nil && !cell.definition.declared.GetSettings().GetStateful() {
 		cell = newCell(t, cell.id) // a job may run for days, and must not block its actor
 		next.context.progress = &progress{turn: next.turn, answers: &t.answers}
-	} else if t.overlaps(cell, action) {
+	} else if cell.overlaps(action) {
 		cell = newCell(t, cell.id)
 	}
 	if timeoutMs := at(batch.TimeoutMs, i); timeoutMs != 0 {

@@ -1,11 +1,26 @@
 package crdtmesh
 
-import "testing"
+import (
+	"strings"
+	"testing"
+)
 
-func TestAnOlderNodeIsKnownByItsVersion(t *testing.T) {
-	for version, expected := range map[string]bool{"0.9.10": true, "0.10.1": true, "0.10.2": false, "0.10.10": false, "1.0.0": false, "": true} {
-		if got := isOlder(version, "0.10.2"); expected != got {
+func TestOnlyNodesBeforeThePreviousReleaseAreTooOld(t *testing.T) {
+	for version, expected := range map[string]bool{"": true, "0.9.10": true, "0.10.1": true, nodeVersionMin: false, Version: false, "10.0.0": false} {
+		if got := isTooOld(version); expected != got {
 			t.Errorf("%q: expected %v, got %v", version, expected, got)
 		}
 	}
+}
+
+func TestConnectRefusesANodeThatIsTooOldAndNamesTheRemedy(t *testing.T) {
+	_, err := Connect(t.Context(), At(startFakeNode(t, "0.9.1").Listener.Addr().String()))
+	if CodeOf(err) != "old_node" || !strings.Contains(err.Error(), "upgrade it to "+nodeVersionMin) {
+		t.Errorf("expected old_node and the remedy, got %v", err)
+	}
+	mesh, err := Connect(t.Context(), At(startFakeNode(t, nodeVersionMin).Listener.Addr().String()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	mesh.Close()
 }

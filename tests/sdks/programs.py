@@ -8,7 +8,6 @@ from typing import Final
 
 import pytest
 
-from crdtmesh.version import __version__
 from tests.sdks.toolchains import SDKS, require, run
 
 TYPESCRIPT: Final = SDKS / "typescript"
@@ -39,7 +38,7 @@ def make_go_module(folder: Path) -> None:
     """Makes a folder a module that requires the Go SDK."""
     run("go", "mod", "init", "home", folder=folder)
     run(
-        *("go", "mod", "edit", "-require", f"example.com/crdtmesh@v{__version__}"),
+        *("go", "mod", "edit", "-require", "example.com/crdtmesh@v0.0.0"),
         *("-replace", f"example.com/crdtmesh={SDKS / 'go'}"),
         folder=folder,
     )

@@ -5,19 +5,21 @@ import shutil
 import pytest
 
 from crdtmesh.version import __version__
-from scripts.set_version import PLACES, ROOT, set_version
+from scripts.set_version import GO_MODULE_PLACES, PLACES, ROOT, set_version
+
+FILES = {*PLACES, *GO_MODULE_PLACES}
 
 
 @pytest.fixture
 def checkout(tmp_path):
-    for name in PLACES:
+    for name in FILES:
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(ROOT / name, tmp_path / name)
     return tmp_path
 
 
 def changed(checkout):
-    return {name for name in PLACES if (checkout / name).read_text() != (ROOT / name).read_text()}
+    return {name for name in FILES if (checkout / name).read_text() != (ROOT / name).read_text()}
 
 
 def test_all_files_have_the_version_of_the_python_package(checkout):
@@ -27,14 +29,22 @@ def test_all_files_have_the_version_of_the_python_package(checkout):
 
 
 def test_new_version_reaches_every_file(checkout):
-    set_version(checkout, "12.34.56")
+    set_version(checkout, "2.34.56")
 
-    assert set(PLACES) == changed(checkout)
-    assert 2 == (checkout / "sdks/typescript/package-lock.json").read_text().count("12.34.56")
+    assert FILES == changed(checkout)
+    assert 2 == (checkout / "sdks/typescript/package-lock.json").read_text().count("2.34.56")
 
 
-def test_malformed_version_changes_nothing(checkout):
-    with pytest.raises(ValueError, match=r"such as 1\.2\.3"):
-        set_version(checkout, "v2")
+def test_go_module_stays_at_v1(checkout):
+    set_version(checkout, "2.34.56")
+
+    assert "crdtmesh v1.35.56\n" in (checkout / "crdtmesh/cli/actors/project/go/go.mod.in").read_text()
+    assert "crdtmesh@v1.35.56 " in (checkout / "docs/guides/languages.md").read_text()
+
+
+@pytest.mark.parametrize(("version", "cause"), [("v2", r"such as 2\.3\.4"), ("3.0.0", "Go module")])
+def test_refused_version_changes_nothing(checkout, version, cause):
+    with pytest.raises(ValueError, match=cause):
+        set_version(checkout, version)
 
     assert set() == changed(checkout)

@@ -55,7 +55,6 @@ def go_sdk(checkout: Path) -> SdkCopy:
     manifest = sources["go.mod"].decode()
     requirements = re.findall(r"^\t\S+ v\S+", manifest, re.MULTILINE)
     values = {
-        "version": __version__,
         "go_version": re.findall(r"^go (\S+)", manifest, re.MULTILINE)[0],
         "requirements": "\n".join(f"{line} // indirect" for line in requirements),
     }

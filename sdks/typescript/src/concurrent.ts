@@ -1,7 +1,6 @@
 /** The option `concurrent`, which lets the calls of a stateless actor overlap. */
 
 import type { ActorOptions, Hosted } from './actors.js'
-import { warn } from './logging.js'
 
 const CONCURRENT_DEFAULT = 256
 const CONCURRENT_MAX = 4_096
@@ -16,12 +15,4 @@ export function concurrencyOf({ concurrent = false }: ActorOptions): number {
 /** Whether a call of an action runs beside the actor's other calls. */
 export function overlaps(hosted: Hosted | undefined, action: string): boolean {
   return Boolean(hosted?.options.concurrent) && !hosted?.options.inOrder?.includes(action)
-}
-
-/** Reports the concurrent actors of a host whose node is too old for them. */
-export function warnOfSerialActors(actors: Iterable<Hosted>): void {
-  for (const { name, options } of actors) {
-    if (!options.concurrent) continue
-    warn(`actor ${name} takes one call at a time, because concurrent needs a node of version 0.6.0`)
-  }
 }

@@ -22,7 +22,7 @@ import type { Credentials } from './credentials.js'
 import { credentialsFor } from './environment.js'
 import { MeshError, markUntrusted, notApplied, statusError, trailerError } from './errors.js'
 import { Slots } from './slots.js'
-import { isOlder, NODE_VERSION_MIN, VERSION } from './version.js'
+import { isTooOld, NODE_VERSION_MIN } from './version.js'
 import { WARNING_TRAILER, warnOnce } from './warnings.js'
 import { Cluster } from './wire/crdtmesh/v1/cluster_pb.js'
 
@@ -62,12 +62,6 @@ export class Connection implements Channel {
   credentials: Credentials
   /** Whether the host is a name, which may resolve to several nodes, as a Kubernetes Service does. */
   readonly isName: boolean
-  /** Whether the node lacks the features of version 0.3.0. */
-  isOlder = false
-  /** Whether the node applies the rate limits of jobs. */
-  knowsRates = false
-  /** Whether the node applies the option `initEffects`. */
-  knowsInitEffects = false
   /** Called by `close`, to end the calls that a worker thread makes to this address. */
   readonly onClose = new Set<() => void>()
   activity = new Activity()
@@ -203,16 +197,12 @@ export class Connection implements Channel {
     }
   }
 
-  /** Throws if the node is older than this SDK, because it may lack features. */
+  /** Throws if the node is too old for this SDK. */
   async checkVersion(timeoutMs: number): Promise<void> {
     const status = await this.unary(Cluster.method.status, {}, timeoutMs) // `forbidden` for a token that isn't known
-    this.knowsRates = status.knowsRates
-    this.knowsInitEffects = status.knowsInitEffects
-    this.isOlder = isOlder(status.version, '0.3.0')
-    // Builds from before the first SDK have the same version number as its release, but report no majority.
-    if (isOlder(status.version, NODE_VERSION_MIN) || !status.majority) {
-      const advice = 'update the node, or use the SDK of its version'
-      throw notApplied('old_node', `the node at ${this.address} is older than this SDK (${VERSION}); ${advice}`)
+    if (isTooOld(status.version)) {
+      const advice = `upgrade it to ${NODE_VERSION_MIN} or later, or use the SDK of its version`
+      throw notApplied('old_node', `the node at ${this.address} has version ${status.version}: ${advice}`)
     }
   }
 }

@@ -123,11 +123,6 @@ export function notApplied(code: string, message: string): MeshError {
   return new MeshError(code, 'not_applied', message)
 }
 
-/** Returns the error for an option that was not sent, because a node of version 0.2.0 would ignore it. */
-export function needsNewerNode(option: string): MeshError {
-  return notApplied('invalid_request', `the option '${option}' needs version 0.3.0 on all nodes`)
-}
-
 export function failureOf(
   code: ErrorCode,
   outcome: WireOutcome,

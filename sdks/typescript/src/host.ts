@@ -124,30 +124,11 @@ export class Host {
     warn(`the host of ${this.system} has no node, and tries again: ${message}`)
   }
 
-  /**
-   * Throws if a node of version 0.2.0 would ignore a declaration. This comes before the registration, because the node
-   * would send queued work at once, and charge it an attempt.
-   */
-  #refuseNewerOptions(): void {
-    for (const { options } of this.actors) {
-      if (!wasTag(options) && !options.prefetch) continue
-      const option = options.prefetch ? 'a prefetch limit' : 'renaming'
-      throw notApplied('refused', `the actors of ${this.system}: ${option} needs version 0.3.0 on all nodes`)
-    }
-  }
-
   /** Runs one stream to its end. Throws if the node does not accept the actors. */
   async #serve(node: Connection): Promise<void> {
     let refusal: MeshError | undefined
     let isTaken = false
     await node.prepare(this.mesh.timeoutMs)
-    if (node.isOlder) this.#refuseNewerOptions()
-    if (!node.knowsInitEffects && this.actors.some(({ options }) => options.initEffects)) {
-      throw notApplied('refused', `the actors of ${this.system}: initEffects needs a node of version 1.0.0`)
-    }
-    if (!node.knowsRates && this.actors.some(({ options }) => Object.keys(options.rates ?? {}).length > 0)) {
-      throw notApplied('refused', `the actors of ${this.system}: a rate limit needs a node of version 0.5.0`)
-    }
     // A node whose store does not work sends a movable host away.
     const isMovable = this.mesh.nodes.length > 1 || node.isName
     const stream = await openStream(

@@ -46,16 +46,15 @@ export async function keptCalls(mesh: Transport): Promise<KeptCall[]> {
 export async function allKeptCalls(mesh: Transport): Promise<KeptCall[]> {
   const calls: KeptCall[] = []
   for (let pageToken = ''; ; ) {
-    // A node up to 0.9.0 ignores the token, and uses the offset instead.
-    const page = await mesh.ask(Actors.method.keptCalls, { pageToken, offset: calls.length })
+    const page = await mesh.ask(Actors.method.keptCalls, { pageToken })
     calls.push(...callsIn(page))
     pageToken = page.nextPageToken
-    if (!(page.knowsPages ? pageToken : page.calls.length && calls.length < page.count)) return calls
+    if (!pageToken) return calls
   }
 }
 
 function callsIn({ calls, incompleteNodes }: ListKeptCallsResponse): KeptCall[] {
-  if (incompleteNodes.length) warn('the list may lack timers of silent or older nodes', { nodes: incompleteNodes })
+  if (incompleteNodes.length) warn('the list may lack timers of silent nodes', { nodes: incompleteNodes })
   return calls.map(({ actor, atMs, id, kind, phase, action, times, reason, by, fraction, text }) => ({
     ...({ id, kind, phase, action, times, reason, by, fraction, text } as KeptCall),
     actor: actor ? fullName(actor) : '',

@@ -18,7 +18,7 @@ import type { Credentials } from './credentials.js'
 import { milliseconds, TIMER_MS_MAX } from './durations.js'
 import { Entries } from './entries.js'
 import { defaultAddress } from './environment.js'
-import { MeshError as Failure, type MeshError, needsNewerNode, notApplied, Untrusted } from './errors.js'
+import { MeshError as Failure, type MeshError, notApplied, Untrusted } from './errors.js'
 import type { ActorName } from './handles.js'
 import { actorKey } from './handles.js'
 import { type HistoryEvent, type HistoryOptions, history } from './history.js'
@@ -51,13 +51,6 @@ const LEAVING_MS = 20
 const STORE_RESENDS_MAX = 10
 
 const STORE_METADATA = 'crdtmesh.store'
-
-/** Throws unless the node has confirmed the consistency level. A node of version 0.2.0 confirms none. */
-function requireStored(level: string | undefined, confirmed: string | undefined): void {
-  if (!level || level === 'local' || confirmed === level) return
-  const message = `write: '${level}' needs a node of version 0.3.0; this node has accepted the work at level 'local'`
-  throw new Failure('invalid_request', 'unknown', message)
-}
 
 export interface ConnectOptions extends Credentials {
   /**
@@ -96,7 +89,7 @@ export type LifecycleOptions = Pick<CallOptions, 'template' | 'timeout' | 'signa
 export interface StoreOptions {
   /**
    * Makes the work durable, and waits until it is stored at this consistency level. With `'majority'`, it survives the
-   * loss of the accepting node's disk. It needs a node of version 0.3.0.
+   * loss of the accepting node's disk.
    */
   write?: string
 }
@@ -208,13 +201,11 @@ export class Mesh implements Transport {
 
   async #send(path: string, action: string, argument: unknown, options: SendOptions): Promise<void> {
     const request = requestOf(path, action, argument, options)
-    if (options.existing) await this.#requireExistingSupport(options)
     if (options.write) {
       request.metadata[STORE_METADATA] = options.write
       request.scheduledTo ||= 1n
     }
-    const response = await this.ask(Actors.method.invoke, request, options)
-    requireStored(options.write, response.status?.message)
+    await this.ask(Actors.method.invoke, request, options)
   }
 
   /**
@@ -241,12 +232,11 @@ export class Mesh implements Transport {
     })
     // The id makes the submission idempotent, so it is retried after transient errors.
     const id = metadata[JOB_METADATA] ?? ''
-    const response = await patiently(this, 0, undefined, (node, left, mayHaveArrived) => {
+    await patiently(this, 0, undefined, (node, left, mayHaveArrived) => {
       const isNew = !options.id && !mayHaveArrived
       request.metadata = isNew ? { ...metadata, [JOB_NEW_METADATA]: id } : metadata
       return node.unary(Actors.method.invoke, request, left)
     })
-    requireStored(options.write, response.status?.message)
     return this.job<T>(id)
   }
 
@@ -330,7 +320,7 @@ export class Mesh implements Transport {
     const [system, topic] = split(path)
     const { value } = anyOf(message)
     const { traceparent = '', tracestate = '' } = withTrace()
-    const response = await this.ask(
+    await this.ask(
       Actors.method.publish,
       create(PublishRequestSchema, {
         system,
@@ -342,7 +332,6 @@ export class Mesh implements Transport {
         ...(value && { value }),
       }),
     )
-    requireStored(write, response.write)
   }
 
   /** Lists the dead letters of the last week, followed by the calls that are due next, up to 1,000 in total. */
@@ -504,16 +493,10 @@ export class Mesh implements Transport {
     return this.nodes.map((node) => node.address).join(', ')
   }
 
-  async #requireExistingSupport(options: Pick<CallOptions, 'timeout' | 'signal'>): Promise<void> {
-    const node = await this.node(this.timeoutOf(options), options.signal)
-    if (node.isOlder) throw needsNewerNode('existing')
-  }
-
   async #call(actor: ActorName, action: string, argument: unknown, options: CallOptions): Promise<unknown> {
     if (this.#refusal) throw this.#refusal
     const [typeUrl, payload] = encodeArgument(action, argument)
     const { operationId, node, existing, signal } = options
-    if (existing) await this.#requireExistingSupport(options)
     const metadata = {
       ...withTrace(options.metadata),
       ...(existing && EXISTING),

@@ -36,8 +36,9 @@ export function fieldsOf(...values: unknown[]): Fields {
 }
 
 /**
- * Gives a stored state the fields of the initial state that its writers did not declare. If they recorded no names,
- * as SDK 0.2.0 did, nothing is added, because a handler may have removed the field on purpose.
+ * Gives a stored state the fields of the initial state that its writers did not declare.
+ *
+ * stored data: SDK 0.2.0 recorded no names. Nothing is added then, because a handler may have removed the field.
  */
 export function addDefaults(stored: unknown, initial: unknown, declared: Fields | undefined): void {
   if (!declared || !isObject(stored) || !isObject(initial)) return

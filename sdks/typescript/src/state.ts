@@ -13,7 +13,7 @@ import { MeshError, notApplied } from './errors.js'
 import type { Session } from './session.js'
 import { stateIn } from './stored-state.js'
 import type { Transport } from './transport.js'
-import { fromData, identity, toData, type Value, withKeyOrder } from './values.js'
+import { fromData, toData, type Value, withKeyOrder } from './values.js'
 import { watch } from './watch.js'
 import { State, StateKeySchema, type SwapResponseSchema } from './wire/crdtmesh/v1/state_pb.js'
 import { type Data, Level } from './wire/crdtmesh/v1/values_pb.js'
@@ -122,12 +122,10 @@ export class StateEntry {
 
   /** Resolves to whether a set has an element, or a map has a key, without fetching the others. */
   async has(element: Value | object, options: StateOptions = {}): Promise<boolean> {
-    const found = (await this.#read([element], options)) ?? []
-    if (Array.isArray(found)) return found.map(identity).includes(identity(element))
-    return typeof found === 'object' && typeof element === 'string' && Object.hasOwn(found, element)
+    return Object.keys((await this.#read([element], options)) ?? []).length > 0
   }
 
-  /** If elements or keys are named, only an older node sends the others. */
+  /** If elements or keys are named, the value has only those. */
   async #read(wanted: (Value | object)[], options: StateOptions): Promise<Value | undefined> {
     let parts: Data[]
     try {

@@ -1,6 +1,6 @@
 /** Subscriptions to topics. */
 import { create } from '@bufbuild/protobuf'
-import { MeshError, needsNewerNode } from './errors.js'
+import { MeshError } from './errors.js'
 import { follow, reopened } from './follow.js'
 import { fullName } from './handles.js'
 import { anyOf } from './invocations.js'
@@ -47,10 +47,7 @@ export async function* consume<T>(
     throw new RangeError(`prefetch: expected a number of messages, got ${prefetch}`)
   }
   const first = { system, topic, name, inOrder, prefetch, takesBatches: true, returnsMessages: true, wantsJson: true }
-  const messages = reopened(mesh, signal, (node, ended) => {
-    if (prefetch && node.isOlder) throw needsNewerNode('prefetch')
-    return new Reader(node, first).messages(ended)
-  })
+  const messages = reopened(mesh, signal, (node, ended) => new Reader(node, first).messages(ended))
   for await (const [{ id, value, publisher, operationId }, reader] of messages) {
     yield {
       value: read<T>(topic, value),

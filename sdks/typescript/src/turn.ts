@@ -4,7 +4,7 @@ import { create } from '@bufbuild/protobuf'
 import type { Hosted } from './actors.js'
 import { identityOf } from './as-given.js'
 import { checkDeletion } from './deletion.js'
-import { failureOf, type MeshError, needsNewerNode } from './errors.js'
+import { failureOf, type MeshError } from './errors.js'
 import { type ActorName, fullName } from './handles.js'
 import { putBack } from './ignored-fields.js'
 import { anyOf, invocation, type SendTerms } from './invocations.js'
@@ -72,7 +72,6 @@ export class Turn {
     extra?: { metadata: Record<string, string>; caller?: ActorName | undefined; jobSeed?: string },
     private readonly tell?: (fraction: number, text: string) => void,
     private readonly shutdown?: AbortSignal,
-    private readonly isNodeOlder = false,
     private host?: TurnHost,
   ) {
     this.#jobSeed = extra?.jobSeed ?? ''
@@ -95,13 +94,9 @@ export class Turn {
     return fullName(this.self)
   }
 
-  /**
-   * The name of the node that runs this turn. No other member has it, so it can prefix ids that are made offline.
-   * Throws if the node has version 0.6.0 or older, and does not send its name.
-   */
+  /** The name of the node that runs this turn. No other member has it, so it can prefix ids that are made offline. */
   get nodeName(): string {
-    if (!this.host?.nodeName) throw new Error('turn.nodeName needs a node that is newer than version 0.6.0')
-    return this.host.nodeName
+    return this.host?.nodeName ?? ''
   }
 
   /**
@@ -217,7 +212,6 @@ export class Turn {
     options: NestedCallOptions = {},
   ): Promise<T> {
     const target = { ...this.#target(actor, action, options.template), system: options.system || this.self.system }
-    if (options.existing && this.isNodeOlder) throw needsNewerNode('existing')
     if (!this.host) throw new TypeError('this turn has no host; run the handler with a TestActor')
     return (await this.host.call(this, target, action, argument, options)) as T
   }
@@ -230,7 +224,6 @@ export class Turn {
    */
   effect(actor: string, action: string, argument?: unknown, options: SendTerms & { system?: string } = {}): void {
     const target = { ...this.#target(actor, action, options.template), system: options.system || this.self.system }
-    if (options.existing && this.isNodeOlder) throw needsNewerNode('existing')
     const metadata = withoutIdentity(options.metadata, this.metadata)
     const request = invocation(target, action, argument, { ...options, metadata })
     const { effects } = this.#asked()
@@ -255,10 +248,7 @@ export class Turn {
   submit(actor: string, action: string, argument?: unknown, options: JobOptions & { answers?: string } = {}): string {
     const metadata = jobMetadata({ ...options, metadata: withoutIdentity(options.metadata, this.metadata) })
     checkJobLimits(options)
-    if (options.answers) {
-      if (this.isNodeOlder) throw needsNewerNode('answers')
-      metadata['crdtmesh.job-answers'] = options.answers
-    }
+    if (options.answers) metadata['crdtmesh.job-answers'] = options.answers
     const { template, at, delay = 0 } = options
     this.effect(actor, action, argument, {
       metadata,
@@ -280,8 +270,7 @@ export class Turn {
    * A waiting message, a job's reply or a client's schedule creates the instance again, unless its action finds the
    * initial state and calls `delete`.
    *
-   * Throws unless the actor is an instance of a template with an `opaque` state. The turn fails until all nodes have
-   * version 0.7.0.
+   * Throws unless the actor is an instance of a template with an `opaque` state.
    */
   delete(): void {
     if (this.hosted) checkDeletion(this.self, this.hosted, this.host?.action ?? '')

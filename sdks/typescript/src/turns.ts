@@ -4,7 +4,7 @@ import { setMaxListeners } from 'node:events'
 import { type Hosted, Stateless } from './actors.js'
 import { Answers } from './answers.js'
 import { Cell, type Task } from './cell.js'
-import { overlaps, warnOfSerialActors } from './concurrent.js'
+import { overlaps } from './concurrent.js'
 import { type ActorName, actorKey } from './handles.js'
 import { type Arrival, Inbox } from './inbox.js'
 import { JOB_METADATA } from './jobs.js'
@@ -33,9 +33,6 @@ export class Turns {
   readonly #streams = new StreamingCalls()
   readonly #shutdown = new AbortController()
   #stage: 'serving' | 'finishing' | 'leaving' = 'serving'
-  #isNodeOlder = false
-  /** Whether the node enforces the limits of concurrent actors. */
-  #mayOverlap = false
   /** Whether the drain timeout is over. */
   #isOverdue = false
   #drainEndsAt = 0
@@ -121,10 +118,6 @@ export class Turns {
   /** Applies the parts of a batch that precede its turns: bindings, releases and states. */
   #begin(batch: TurnBatch): void {
     if (batch.registered) {
-      this.#isNodeOlder = !batch.knowsRenames
-      this.answers.knowsDeletion = batch.knowsDeletion
-      this.#mayOverlap = batch.knowsConcurrent
-      if (!this.#mayOverlap) warnOfSerialActors(this.#actors.values())
       this.#link.run = batch.node
       this.#link.nodeName = batch.nodeName
       this.#link.aliases = batch.aliases
@@ -154,13 +147,13 @@ export class Turns {
     if (isJob) this.#jobs.add(turn)
     const progress = isJob ? new Progress((...step) => this.answers.step(turn, ...step)) : undefined
     const action = this.#actions.get(batch.action[index] ?? 0) ?? ''
-    if (this.#mayOverlap && overlaps(cell.hosted, action)) cell = cell.sibling()
+    if (overlaps(cell.hosted, action)) cell = cell.sibling()
     const timeoutMs = batch.timeoutMs[index]
     const deadline = timeoutMs && !extra?.isQueued ? at + timeoutMs : undefined
     const repeatCalls = cell.hosted?.options.retries?.[action]?.repeatCalls
     const terms = { number: turn, isJob, deadline, repeatCalls }
     const calls = new NestedCalls(this.#link, cell.actor, action, terms)
-    const context = new Turn(cell.actor, extra, progress?.report, this.#shutdown.signal, this.#isNodeOlder, calls)
+    const context = new Turn(cell.actor, extra, progress?.report, this.#shutdown.signal, calls)
     const limit = isJob ? cell.hosted?.options.limits?.[action] : undefined
     const slot = limit ? `${actorKey(cell.actor)}/${action}` : ''
     let endAllowance: (() => void) | undefined

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { setImmediate as next } from 'node:timers/promises'
 import { create } from '@bufbuild/protobuf'
-import { actor, PNCounter, Stateless, setLogger, TestActor } from 'crdtmesh'
+import { actor, PNCounter, Stateless, TestActor } from 'crdtmesh'
 import { Turns } from '../dist/turns.js'
 import { TurnBatchSchema } from '../dist/wire/crdtmesh/v1/actors_pb.js'
 
@@ -24,24 +24,17 @@ test('a test actor overlaps the calls of a concurrent actor', async () => {
   assert.equal(waited.result, 'opened')
 })
 
-for (const [knowsConcurrent, expected] of [
-  [true, { started: 2, warnings: 0 }],
-  [false, { started: 1, warnings: 1 }],
-]) {
-  test(`a host starts ${expected.started} of two calls if knowsConcurrent is ${knowsConcurrent}`, async (t) => {
-    const seen = { started: 0, warnings: 0 }
-    setLogger({ warn: () => seen.warnings++, error() {} })
-    t.after(() => setLogger())
-    const wait = () => new Promise(() => seen.started++)
-    const turns = new Turns([actor('door', Stateless, { wait }, { concurrent: true })], { async send() {} })
-    const bindings = [
-      { handle: 1, target: { case: 'actor', value: { system: 'shop', name: 'door' } } },
-      { handle: 1, target: { case: 'action', value: 'wait' } },
-    ]
-    const calls = { turn: [1n, 2n], actor: [1, 1], action: [1, 1] }
-    turns.take(create(TurnBatchSchema, { registered: {}, knowsConcurrent, bindings, ...calls }))
-    await next()
-    await next()
-    assert.deepEqual(seen, expected)
-  })
-}
+test('a host starts both of two calls of a concurrent actor', async () => {
+  let started = 0
+  const wait = () => new Promise(() => started++)
+  const turns = new Turns([actor('door', Stateless, { wait }, { concurrent: true })], { async send() {} })
+  const bindings = [
+    { handle: 1, target: { case: 'actor', value: { system: 'shop', name: 'door' } } },
+    { handle: 1, target: { case: 'action', value: 'wait' } },
+  ]
+  const calls = { turn: [1n, 2n], actor: [1, 1], action: [1, 1] }
+  turns.take(create(TurnBatchSchema, { registered: {}, bindings, ...calls }))
+  await next()
+  await next()
+  assert.equal(started, 2)
+})

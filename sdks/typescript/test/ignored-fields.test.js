@@ -18,14 +18,7 @@ async function attempt(properties, ignoredFields, marks = {}) {
   const mesh = { timeoutOf: () => 1, invoke: async ({ metadata }) => encodePayload(metadata['crdtmesh.nested']) }
   const self = { system: 'shop', name: 'till', parent: '' }
   const extra = { metadata: { 'crdtmesh.operation': 'job', 'crdtmesh.scope': 'job', ...marks }, jobSeed: '1-a' }
-  const context = new Turn(
-    self,
-    extra,
-    undefined,
-    undefined,
-    false,
-    new NestedCalls({ mesh, aliases: {} }, self, 'pay', {}),
-  )
+  const context = new Turn(self, extra, undefined, undefined, new NestedCalls({ mesh, aliases: {} }, self, 'pay', {}))
   const [typeUrl, payload] = encodePayload(SENT)
   const read = argumentOf({ action: 'pay', typeUrl, payload, context, isQueued: true, ignoredFields }, hosted, () => {})
   const nested = await context.call('ledger', 'book', read[0])

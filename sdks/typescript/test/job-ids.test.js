@@ -8,7 +8,7 @@ const vectors = JSON.parse(readFileSync(new URL('../../conformance/jobs.json', i
 test('the ids of jobs match the vectors', () => {
   for (const { seed, aliases, jobs } of vectors) {
     const self = { system: 'shop', name: 'till', parent: '' }
-    const turn = new Turn(self, { metadata: {}, jobSeed: seed }, undefined, undefined, false, { aliases })
+    const turn = new Turn(self, { metadata: {}, jobSeed: seed }, undefined, undefined, { aliases })
     for (const { actor, template, action, argument, id } of jobs) {
       assert.equal(turn.submit(actor, action, argument ?? undefined, template ? { template } : {}), id)
     }

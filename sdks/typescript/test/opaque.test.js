@@ -71,13 +71,13 @@ test('an initial state that JSON cannot carry can be read, and is refused once i
   assert.throws(() => turn(Bids, {}, (bids) => ({ ...bids, names: bids.names.add('ann') })), /JSON cannot carry/)
 })
 
-/** Returns a state without the names of its declared fields, as SDK 0.2.0 stores it. */
+// stored data: SDK 0.2.0 wrote a state without the names of its declared fields.
 function plain(state) {
   const [typeUrl, value] = encodePayload(state)
   return { state: { typeUrl, value } }
 }
 
-test('a key that is missing from a state of SDK 0.2.0 is added only if the schema has a default', () => {
+test('a key that is missing from a state without declared names is added only if the schema has a default', () => {
   const Stock = opaque(() => ({ milk: 5, tea: 1, jam: 3 }), { schema: { properties: { jam: { default: 3 } } } })
   assert.deepEqual(read(turn(Stock, plain({ tea: 1 }), (stock) => ({ ...stock, tea: 2 }))), { tea: 2, jam: 3 })
 })

@@ -35,7 +35,6 @@ test('a test actor runs a streaming action with arrays in place of its streams',
 test('a test chooses the name of the node', async () => {
   assert.equal((await new TestActor('lab', meter).call('Where')).result, 'kit')
   assert.equal((await new TestActor('lab', meter, { nodeName: 'till' }).call('Where')).result, 'till')
-  await assert.rejects(new TestActor('lab', meter, { nodeName: '' }).call('Where'), /needs a node that is newer/)
 })
 
 test('a misspelt status code or streaming action is refused', () => {

@@ -61,17 +61,13 @@ test('the first payload with an integer that is rounded causes a warning', (t) =
 
 const ORDER = { system: 'shop', name: '42', parent: 'order' }
 
-test('a reply action and an existing instance are requested, unless the node would ignore them', () => {
+test('a reply action and an existing instance are requested', () => {
   const turn = new Turn(ORDER)
   turn.submit('cashier', 'charge', 5, { answers: 'charged' })
   turn.effect('7', 'show', undefined, { existing: true })
   const [job, lookup] = turn.workflow.effects.map(({ request }) => request.metadata)
   assert.equal(job['crdtmesh.job-answers'], 'charged')
   assert.equal(lookup['crdtmesh.existing'], 'true')
-
-  const atOlderNode = new Turn(ORDER, undefined, undefined, undefined, true)
-  assert.throws(() => atOlderNode.submit('cashier', 'charge', 5, { answers: 'charged' }), /0\.3\.0/)
-  assert.throws(() => atOlderNode.effect('7', 'show', undefined, { existing: true }), /0\.3\.0/)
 })
 
 test('a reply action gets the id and the refusal of its job', () => {
