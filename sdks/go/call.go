@@ -95,12 +95,12 @@ func Call[T any](ctx context.Context, actor Actor, action string, argument any, 
 	if reply.err != nil {
 		return result, reply.err
 	}
-	err = actor.mesh.decodeResult(action, reply.typeURL, reply.payload, &result)
+	err = decodeResult(action, reply.typeURL, reply.payload, &result)
 	return result, err
 }
 
-func (m *Mesh) decodeResult(action, typeURL string, payload []byte, result any) error {
-	if err := m.decode(typeURL, payload, result); err != nil {
+func decodeResult(action, typeURL string, payload []byte, result any) error {
+	if err := decodePayload(typeURL, payload, result); err != nil {
 		return maybeApplied("unreadable_answer", "%s was done, but its answer can't be read: %v", action, err)
 	}
 	return nil

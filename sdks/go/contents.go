@@ -9,6 +9,7 @@ import (
 type contents struct {
 	structs      bool
 	messages     bool
+	interfaces   bool
 	numbers      bool // which any interface may hold too
 	ownReaders   bool // types with UnmarshalJSON or UnmarshalText
 	hiddenFields bool // of the Opaque API, which any interface may hold too
@@ -36,6 +37,7 @@ func (c *contents) add(kind reflect.Type, seen map[reflect.Type]bool) {
 	c.numbers = c.numbers || zero.CanInt() || zero.CanUint() || zero.CanFloat()
 	switch kind.Kind() {
 	case reflect.Interface:
+		c.interfaces = true
 		c.numbers = true
 		c.hiddenFields = true
 	case reflect.Pointer, reflect.Slice, reflect.Array, reflect.Map:

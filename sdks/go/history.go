@@ -47,7 +47,7 @@ func History[T any](ctx context.Context, actor Actor, after uint64, follow bool)
 				event := Event[T]{
 					Place: told.GetPlace(), At: time.UnixMilli(told.GetAtMs()), Caller: told.GetCaller(), Action: told.GetAction(), Name: told.GetName(),
 				}
-				err := actor.mesh.decode(told.GetValue().GetTypeUrl(), told.GetValue().GetValue(), &event.Value)
+				err := decodePayload(told.GetValue().GetTypeUrl(), told.GetValue().GetValue(), &event.Value)
 				if err != nil {
 					err = notApplied("unreadable_answer", "event %d of %s can't be read: %v", event.Place, actor, err)
 				}

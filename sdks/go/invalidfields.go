@@ -13,9 +13,11 @@ import (
 	"slices"
 )
 
-// unmarshalStored is like unmarshalJSON, but tolerates such fields. It reports whether there were any.
+// unmarshalStored is like unmarshalJSON, but skips shadowed keys, and tolerates such fields. It reports whether there
+// were any of the latter.
 func unmarshalStored(text []byte, target any) (hasInvalid bool, err error) {
 	value := reflect.ValueOf(target).Elem()
+	text = withoutShadowed(text, value.Type())
 	if err := unmarshalJSON(text, target); err == nil || !contentsOf(value.Type()).messages || !json.Valid(text) {
 		return false, err
 	}

@@ -157,7 +157,7 @@ func Result[T any](ctx context.Context, job Job) (T, error) {
 	if failure := last.GetFailure(); failure != nil {
 		return result, failureOf(failure.GetCode(), failure.GetOutcome(), failure.GetMessage(), failure.GetRefusal())
 	}
-	if err := job.mesh.decode(last.GetAnswer().GetTypeUrl(), last.GetAnswer().GetValue(), &result); err != nil {
+	if err := decodePayload(last.GetAnswer().GetTypeUrl(), last.GetAnswer().GetValue(), &result); err != nil {
 		return result, maybeApplied("unreadable_answer", "job %s was done, but its answer can't be read: %v", job.ID, err)
 	}
 	return result, nil

@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"unicode/utf8"
 )
 
 // jsonNode is a value within JSON text. It keeps its position, so that the text can be edited without being encoded
@@ -21,6 +22,7 @@ type jsonNode struct {
 	keys     []string // the names of an object's members or the indexes of an array's items, in order
 	children map[string]*jsonNode
 	invalid  []string // the names of children that are not in keys, because they read as unset; see markInvalid
+	shadowed []string // likewise, because another spelling fills their field; see markShadowed
 }
 
 // parseJSON returns the value that starts at or after an offset. encoding/json must have accepted or written the text.
@@ -33,7 +35,7 @@ func parseJSON(text []byte, at int) *jsonNode {
 		for at = skipSeparators(text, at+1); text[at] != '}' && text[at] != ']'; {
 			key, child := strconv.Itoa(len(node.keys)), parseJSON(text, at)
 			if opening == '{' {
-				_ = json.Unmarshal(child.text, &key) // a valid string
+				key = unquoted(child.text)
 				child = parseJSON(text, child.end())
 			}
 			node.put(key, child)
@@ -41,12 +43,7 @@ func parseJSON(text []byte, at int) *jsonNode {
 		}
 		at++
 	case '"':
-		for at++; text[at] != '"'; at++ {
-			if text[at] == '\\' {
-				at++
-			}
-		}
-		at++
+		at = stringEnd(text, at)
 	default:
 		for at < len(text) && strings.IndexByte(",]} \t\r\n", text[at]) < 0 {
 			at++
@@ -54,6 +51,26 @@ func parseJSON(text []byte, at int) *jsonNode {
 	}
 	node.text = text[node.start:at]
 	return node
+}
+
+// unquoted returns the content of a valid JSON string.
+func unquoted(text []byte) string {
+	if bytes.IndexByte(text, '\\') < 0 && utf8.Valid(text) {
+		return string(text[1 : len(text)-1])
+	}
+	var content string
+	_ = json.Unmarshal(text, &content)
+	return content
+}
+
+// stringEnd returns the offset after the JSON string that starts at an offset.
+func stringEnd(text []byte, at int) int {
+	for at++; at < len(text) && text[at] != '"'; at++ {
+		if text[at] == '\\' {
+			at++
+		}
+	}
+	return at + 1
 }
 
 func skipSeparators(text []byte, at int) int {

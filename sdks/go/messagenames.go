@@ -56,6 +56,10 @@ func withGoNames(kind reflect.Type, node *jsonNode) (*jsonNode, error) {
 	if hasSpecialMapping(kind, node) {
 		return renamed, nil
 	}
+	renamed.shadowed = node.shadowed
+	for _, key := range node.shadowed {
+		renamed.children[key] = node.child(key)
+	}
 	mapped := emptyObject()
 	for _, key := range node.keys {
 		child := node.child(key)

@@ -35,7 +35,7 @@ func builtIn(state State, action string) *handler {
 	opaque, isOpaque := state.(opaqueState)
 	switch {
 	case isOpaque && slices.Contains(readActions, action):
-		return &handler{run: func(*task, State) (any, error) { return opaque.whole() }}
+		return &handler{run: func(*task, State) (any, error) { return opaque.shown() }}
 	case isOpaque && action == "crdtmesh.migrate":
 		return &handler{run: func(turn *task, _ State) (any, error) {
 			var request migration
@@ -69,6 +69,15 @@ func (o *Opaque[T]) whole() (json.RawMessage, error) {
 		return o.known, nil
 	}
 	return withUnknown(o.before, o.spelt, o.Value, o.known)
+}
+
+// shown is like whole, but has empty collections for nil ones, as the stored state has.
+func (o *Opaque[T]) shown() (json.RawMessage, error) {
+	text, err := o.whole()
+	if err != nil {
+		return nil, err
+	}
+	return unwrap(payloadOf(&o.Value, text))
 }
 
 // migrate makes the running turn store the state in this release's format, unless it has that already.

@@ -55,7 +55,7 @@ func (t *Turn) Call(ctx context.Context, actor Actor, action string, argument, r
 	if mark == markNotStored {
 		return maybeApplied("unreadable_answer", "%s: an earlier attempt applied this call, but its result was not stored; read it with another call", action)
 	}
-	return actor.mesh.decodeResult(action, typeURL, reply.payload, result)
+	return decodeResult(action, typeURL, reply.payload, result)
 }
 
 // passWaiting is a CallOption that adds this turn to the waiting turns.

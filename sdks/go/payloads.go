@@ -36,12 +36,11 @@ func decodePayload(typeURL string, payload []byte, target any) error {
 		return nil
 	}
 	if isJSON(typeURL) {
-		text, err := unwrap(payload)
+		text, err := jsonIn(payload)
 		if err != nil || len(text) == 0 {
 			return err
 		}
-		offsets, _ := bytesField(payload, nilsField)
-		return unmarshalJSON(withNils(text, offsets), target)
+		return unmarshalJSON(text, target)
 	}
 	name := typeNameOf(typeURL)
 	if message, isMessage := target.(proto.Message); isMessage && message.ProtoReflect().IsValid() && string(proto.MessageName(message)) == name {
@@ -49,6 +48,9 @@ func decodePayload(typeURL string, payload []byte, target any) error {
 	}
 	if found := reflect.ValueOf(target).Elem(); found.Kind() == reflect.Pointer {
 		if message, isMessage := reflect.New(found.Type().Elem()).Interface().(proto.Message); isMessage {
+			if wanted := string(proto.MessageName(message)); wanted != name { // by its field numbers, most types would read it
+				return fmt.Errorf("expected a %s, got a %.200s", wanted, name)
+			}
 			found.Set(reflect.ValueOf(message))
 			return proto.Unmarshal(payload, message)
 		}

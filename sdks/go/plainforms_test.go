@@ -2,9 +2,11 @@ package crdtmesh
 
 import (
 	"encoding/json"
+	"errors"
 	"net"
 	"reflect"
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -67,18 +69,44 @@ func (priceCents) MarshalJSON() ([]byte, error) { return []byte(`"a price"`), ni
 
 func (c *priceCents) UnmarshalJSON(text []byte) error { return (*euroCents)(c).UnmarshalJSON(text) }
 
-func TestOnlyANumberWithTwoReadingsWarns(t *testing.T) {
-	warned.Clear()
-	before := warnedCount.Load()
-	expectReadBack(t, colour(2))
-	expectReadBack(t, priceCents(0))
+// ownCents and ownEuros declare that Go stores them.
+type (
+	ownCents priceCents
+	ownEuros euroCents
+)
+
+func (ownCents) StoredPlain()                       {}
+func (ownCents) MarshalJSON() ([]byte, error)       { return priceCents(0).MarshalJSON() }
+func (c *ownCents) UnmarshalJSON(text []byte) error { return (*euroCents)(c).UnmarshalJSON(text) }
+func (*ownEuros) StoredPlain()                      {}
+func (c *ownEuros) UnmarshalJSON(text []byte) error { return (*euroCents)(c).UnmarshalJSON(text) }
+
+func TestNumberWithTwoReadingsIsReadOnlyAsDeclared(t *testing.T) {
 	expectRead(t, priceCents(450), 4.5)
 	expectRead(t, struct{ priceCents }{1200}, 12)
-	if warnedCount.Load() != before {
-		t.Error("expected no warning")
+	expectReadBack(t, []ownCents{12, 13})
+	expectReadBack(t, ownEuros(12))
+	if found, err := As[map[string][]priceCents](object{"tea": []any{int64(12)}}); !errors.As(err, &twoReadings{}) {
+		t.Errorf("expected a refusal, got %v, %v", found, err)
 	}
-	expectReadBack(t, []priceCents{12, 13})
-	if warnedCount.Load() != before+1 {
-		t.Error("expected one warning")
+}
+
+func TestActorWithAnUndeclaredReadingIsRefused(t *testing.T) {
+	for i, actor := range []Hosted{
+		NewActor("prices", LWWMap[priceCents]), NewActor("prices", ORSet[euroCents]),
+		NewActor("prices", LWWRegister[map[string][]priceCents]),
+	} {
+		if _, err := actor.definition("shop"); err == nil || !strings.Contains(err.Error(), "Cents) StoredPlain()") {
+			t.Errorf("case %d: expected an error that names the marker, got %v", i, err)
+		}
+	}
+	for i, actor := range []Hosted{
+		NewActor("prices", LWWMap[ownCents]), NewActor("prices", ORSet[ownEuros]), NewActor("prices", LWWMap[colour]),
+		NewActor("prices", LWWMap[struct{ priceCents }]), NewActor("prices", LWWMap[*priceCents]),
+		NewActor("prices", Own[priceCents]), NewActor("prices", ORSet[net.IP]), NewActor("prices", LWWMap[any]),
+	} {
+		if _, err := actor.definition("shop"); err != nil {
+			t.Errorf("case %d: %v", i, err)
+		}
 	}
 }

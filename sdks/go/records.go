@@ -90,7 +90,7 @@ func (r *record) findUnknown(stored *jsonNode) {
 	if !stored.isObject() {
 		return
 	}
-	for _, name := range stored.invalid {
+	for _, name := range slices.Concat(stored.invalid, stored.shadowed) {
 		r.unknown = append(r.unknown, member{name, string(stored.child(name).text)})
 	}
 	for _, name := range stored.keys {
@@ -178,7 +178,7 @@ func withUnknown(before *record, spelt spellings, value any, text []byte) ([]byt
 		if len(each.written.keys) == 0 {
 			separator = ""
 		}
-		for _, field := range each.inherited() {
+		for _, field := range append(each.inherited(), each.omittedShadows()...) {
 			if null := each.written.child(field.name); null != nil {
 				additions = append(additions, splice{null.start, null.end(), field.value})
 			} else {
@@ -205,6 +205,7 @@ func (r *record) inherited() (fields []member) {
 	}
 	for _, field := range r.match.unknown {
 		_, isDeclared := fieldNamed(r.kind, field.name)
+		isDeclared = isDeclared && !slices.Contains(r.match.stored.shadowed, field.name)
 		isFree := !isDeclared && r.written.child(field.name) == nil || r.isUnsetOneof(field.name)
 		if slices.Contains(r.match.stored.invalid, field.name) {
 			isFree = r.isUnset(fieldInAnyForm(r.kind, field.name))

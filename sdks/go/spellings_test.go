@@ -40,3 +40,16 @@ func TestFieldsThatDifferOnlyInCaseKeepTheirNames(t *testing.T) {
 	type link struct{ URL, Url string }
 	expectEdit(t, `{"URL":"b","Url":"a"}`, `{"Url":"a"}`, func(l *link) { l.URL = "b" })
 }
+
+func TestExactSpellingFillsAFieldAndTheOtherKeyIsKept(t *testing.T) {
+	type link struct {
+		URL string `json:"url,omitempty"`
+	}
+	extend := func(l *link) { l.URL += "!" }
+	expectEdit(t, `{"url":"new!","URL":"old"}`, `{"url":"new","URL":"old"}`, extend)
+	expectEdit(t, `{"url":"new!","URL":[7]}`, `{"URL":[7], "url" : "new"}`, extend)
+	expectEdit(t, `{"url":"first!","Url":"second"}`, `{"URL":"first","Url":"second"}`, extend)
+	expectEdit(t, `{"URL":"old","url":""}`, `{"url":"new","URL":"old"}`, func(l *link) { l.URL = "" })
+	expectEdit(t, `{"A":[],"a":[{"url":"new","URL":"old"}],"b":[{"url":"new"}]}`, `{"a":[{"url":"new","URL":"old"}],"A":[],"b":[{"url":"x"}]}`,
+		func(links *map[string][]*link) { (*links)["b"][0].URL = (*links)["a"][0].URL })
+}

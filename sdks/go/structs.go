@@ -85,6 +85,7 @@ func editedData[V any](stored *wire.Data, value V) (*wire.Data, error) {
 	}
 	storedText, _ := json.Marshal(fromData(stored)) // mustRead has done the same
 	storedTree := parseJSON(storedText, 0)
+	markShadowed(storedTree, reflect.TypeFor[V]())
 	markInvalid(storedTree, reflect.TypeFor[V]())
 	before := recordsIn(former, formerText, storedTree)
 	for _, each := range before.descendants() {
@@ -115,7 +116,7 @@ func (e structEncoder) addSources(node *jsonNode, data *wire.Data) {
 // encode converts one part of the value. stored is the part that it replaces, or nil.
 func (e structEncoder) encode(value reflect.Value, written, stored *jsonNode, depth int) (*wire.Data, error) {
 	if value.Kind() == reflect.Interface && written.children == nil && isReadAs(stored, value.Interface()) {
-		return e.sources[stored], nil // an `any` gets an integer as a float64, and bytes as a string
+		return e.sources[stored], nil // an `any` gets most integers as a float64, and bytes as a string
 	}
 	value = concrete(value)
 	if value.IsValid() && value.Kind() != reflect.Struct && hasOwnFormat(value.Type()) {
@@ -134,6 +135,12 @@ func (e structEncoder) encode(value reflect.Value, written, stored *jsonNode, de
 		source = edited.match.stored.field
 		for _, field := range edited.inherited() {
 			entries[field.name] = e.sources[source(field.name)]
+		}
+		for _, field := range edited.omittedShadows() {
+			var err error
+			if entries[field.name], err = e.encode(reflect.Value{}, parseJSON([]byte(field.value), 0), nil, depth+1); err != nil {
+				return nil, errorAt(field.name, err)
+			}
 		}
 	}
 	parts := maps.Collect(partsOf(value))
@@ -163,7 +170,7 @@ func (e structEncoder) encode(value reflect.Value, written, stored *jsonNode, de
 // isReadAs reports whether a node is a scalar that an `any` receives as this value.
 func isReadAs(node *jsonNode, value any) bool {
 	var read any
-	return node != nil && node.children == nil && json.Unmarshal(node.text, &read) == nil && read == value
+	return node != nil && node.children == nil && unmarshalExact(node.text, &read) == nil && read == value
 }
 
 // scalarData converts JSON that is neither an object nor an array. value is its source, if that is known.

@@ -32,7 +32,7 @@ func Subscribe[T any](ctx context.Context, mesh *Mesh, system, topic string) ite
 		err := follow(ctx, mesh, "crdtmesh.v1.Actors/Subscribe", request, func(came *wire.ChannelMessage) bool {
 			publisher := came.GetPublisher()
 			message := Message[T]{Publisher: mesh.named(publisher), Lagged: came.GetLagged()}
-			if err := mesh.decode(came.GetValue().GetTypeUrl(), came.GetValue().GetValue(), &message.Value); err != nil {
+			if err := decodePayload(came.GetValue().GetTypeUrl(), came.GetValue().GetValue(), &message.Value); err != nil {
 				return yield(message, maybeApplied("unreadable_answer", "a message of %s can't be read: %v", topic, err))
 			}
 			return yield(message, nil)
@@ -146,7 +146,7 @@ func consume[T any](ctx context.Context, mesh *Mesh, first *wire.ConsumeBatch) i
 				if publisher := came.GetPublisher(); publisher != nil {
 					message.Publisher = mesh.named(publisher)
 				}
-				err = mesh.decode(came.GetValue().GetTypeUrl(), came.GetValue().GetValue(), &message.Value)
+				err = decodePayload(came.GetValue().GetTypeUrl(), came.GetValue().GetValue(), &message.Value)
 				if err != nil {
 					err = maybeApplied("unreadable_answer", "a message of %s can't be read: %v", first.GetTopic(), err)
 				}

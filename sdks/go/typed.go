@@ -18,7 +18,7 @@ func GetAs[T any](ctx context.Context, key Key, options ...StateOption) (*T, err
 	if err != nil {
 		return nil, err
 	}
-	return checkedStateIn[T](key.mesh, entry)
+	return stateIn[T](entry)
 }
 
 // WatchAs is like [Key.Watch], but yields states as [GetAs] returns them. It ends after an error.
@@ -27,26 +27,13 @@ func WatchAs[T any](ctx context.Context, key Key) iter.Seq2[*T, error] {
 		for entry, err := range key.Watch(ctx, "") {
 			var state *T
 			if err == nil {
-				state, err = checkedStateIn[T](key.mesh, entry)
+				state, err = stateIn[T](entry)
 			}
 			if !yield(state, err) || err != nil {
 				return
 			}
 		}
 	}
-}
-
-// checkedStateIn is like stateIn, but checks the type of a state that is a binary message.
-func checkedStateIn[T any](mesh *Mesh, entry *Entry) (*T, error) {
-	if entry == nil {
-		return nil, nil
-	}
-	if typeURL, _, isOpaque := opaqueParts(entry.Value); isOpaque {
-		if err := mesh.checkMessageType(typeURL, new(T)); err != nil {
-			return nil, notApplied("unreadable_answer", "the state: %v", err)
-		}
-	}
-	return stateIn[T](entry)
 }
 
 func stateIn[T any](entry *Entry) (state *T, err error) {
@@ -59,12 +46,13 @@ func stateIn[T any](entry *Entry) (state *T, err error) {
 		*state, err = As[T](entry.Value)
 	case typeURL == "": // the actor has stored only tags
 		return nil, nil
-	default:
-		err = decodePayload(typeURL, payload, state)
-		if err != nil && isJSON(typeURL) {
-			text, _ := unwrap(payload)
+	case isJSON(typeURL):
+		var text []byte
+		if text, err = jsonIn(payload); len(text) > 0 {
 			_, err = unmarshalStored(text, state)
 		}
+	default:
+		err = decodePayload(typeURL, payload, state)
 	}
 	if err != nil {
 		return nil, notApplied("unreadable_answer", "the state is not a %T: %v", *state, err)

@@ -19,11 +19,11 @@ var (
 	mapping = protojson.UnmarshalOptions{AllowPartial: true}
 )
 
-// unmarshalJSON is like json.Unmarshal, but also reads oneofs, the Opaque API and protobuf's JSON mapping.
+// unmarshalJSON is like unmarshalExact, but also reads oneofs, the Opaque API and protobuf's JSON mapping.
 func unmarshalJSON(text []byte, target any) error {
 	pointer := reflect.ValueOf(target)
 	if pointer.Kind() != reflect.Pointer || pointer.IsNil() || !contentsOf(pointer.Type()).messages || !json.Valid(text) {
-		return json.Unmarshal(text, target)
+		return unmarshalExact(text, target)
 	}
 	return readValue(parseJSON(text, 0), pointer.Elem())
 }
@@ -43,7 +43,7 @@ func readValue(node *jsonNode, target reflect.Value) error {
 	case (kind.Kind() == reflect.Slice || kind.Kind() == reflect.Array) && node.text[0] == '[':
 		return readList(node, target)
 	}
-	return json.Unmarshal(node.text, target.Addr().Interface())
+	return unmarshalExact(node.text, target.Addr().Interface())
 }
 
 func readsItself(kind reflect.Type) bool {
@@ -110,7 +110,7 @@ func readStruct(node *jsonNode, target reflect.Value) error {
 	if plain == nil {
 		return nil
 	}
-	return json.Unmarshal(objectText(plain...), target.Addr().Interface())
+	return unmarshalExact(objectText(plain...), target.Addr().Interface())
 }
 
 func readField(node *jsonNode, owner reflect.Value, field jsonField) error {

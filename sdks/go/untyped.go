@@ -1,10 +1,11 @@
 package crdtmesh
 
 // This file keeps the types of the scalars in a value such as []map[string]any. Such a value is read through JSON, so
-// an `any` gets an integer as a float64, and bytes as a string. Programs assert these types, so the read must stay.
+// an `any` gets most integers as a float64, and bytes as a string. Programs assert these types, so the read must stay.
 
 import (
 	"encoding/base64"
+	"encoding/json"
 	"reflect"
 	"strconv"
 
@@ -55,8 +56,11 @@ func restoreScalars(edited, stored *wire.Data) *wire.Data {
 
 func throughJSON(scalar *wire.Data) *wire.Data {
 	switch held := scalar.GetKind().(type) {
-	case *wire.Data_Integer:
-		return mustHold(float64(held.Integer))
+	case *wire.Data_Integer, *wire.Data_Number:
+		var read any
+		if text, err := json.Marshal(fromData(scalar)); err == nil && unmarshalExact(text, &read) == nil {
+			return mustHold(read)
+		}
 	case *wire.Data_Binary:
 		return mustHold(base64.StdEncoding.EncodeToString(held.Binary))
 	}
