@@ -2,6 +2,7 @@
  * Remembers what a schema has read each message from. An id that derives from an argument uses that source, so a
  * default that an earlier attempt lacked does not make a retried call a new one.
  */
+import { fromText, toText } from './json.js'
 import { encodePayload } from './payloads.js'
 import { partsOf } from './shapes.js'
 
@@ -10,7 +11,7 @@ const sources = new WeakMap<object, { given: string; read: string }>()
 let hasSources = false
 
 export function recordSource(message: object, given: object): void {
-  sources.set(message, { given: textOf(asGiven(given)), read: textOf(message) })
+  sources.set(message, { given: toText(asGiven(given)), read: toText(message) })
   hasSources = true
 }
 
@@ -24,13 +25,9 @@ export function identityOf(argument: unknown, encoded: [string, Uint8Array]): [s
 function asGiven(value: unknown): unknown {
   if (typeof value !== 'object' || value === null || 'toJSON' in value) return value
   const source = sources.get(value)
-  if (source && source.read === textOf(value)) return JSON.parse(source.given)
+  if (source && source.read === toText(value)) return fromText(source.given)
   const parts = partsOf(value).map(([step, part]) => ({ step, part, given: asGiven(part) }))
   if (parts.every(({ part, given }) => Object.is(part, given))) return value
   if (Array.isArray(value)) return parts.map(({ given }) => given)
   return Object.fromEntries(parts.map(({ step, given }) => [step, given]))
-}
-
-function textOf(value: unknown): string {
-  return JSON.stringify(value, (_, part) => (typeof part === 'bigint' ? Number(part) : part))
 }

@@ -2,9 +2,11 @@
  * Derives the operation ids of nested calls, as "Nested calls" in sdks/wire.md specifies. The derivation must never
  * change, because another release may make the retry.
  */
+
 import { createHash, randomUUID } from 'node:crypto'
 import { inAscii, MeshError } from './errors.js'
 import type { ActorName } from './handles.js'
+import { toText } from './json.js'
 import { decodePayload } from './payloads.js'
 import { isObject } from './releases.js'
 
@@ -146,7 +148,7 @@ function fingerprint([typeUrl, payload]: Payload): string {
 /** Formats a value as Python's `json.dumps` does with sorted keys. */
 function canonicalJson(value: unknown): string {
   if (Array.isArray(value)) return `[${value.map(canonicalJson).join(', ')}]`
-  if (!isObject(value)) return inAscii(JSON.stringify(value))
+  if (!isObject(value)) return inAscii(toText(value))
   const keys = Object.keys(value).sort()
   return `{${keys.map((key) => `${canonicalJson(key)}: ${canonicalJson(value[key])}`).join(', ')}}`
 }

@@ -6,10 +6,10 @@ import { decodePayload } from './payloads.js'
 import type { StateOptions, TypeName } from './state.js'
 import { opaqueParts } from './stored-state.js'
 import type { Transport } from './transport.js'
-import { fromData, type Value } from './values.js'
+import { readerValue, type Value } from './values.js'
 import { warnOnce } from './warnings.js'
 import { State, StateChange_Kind, type StateKey, WatchStateRequestSchema } from './wire/crdtmesh/v1/state_pb.js'
-import { type Data, Level } from './wire/crdtmesh/v1/values_pb.js'
+import { Level, type Value as StoredValue } from './wire/crdtmesh/v1/values_pb.js'
 
 /** The most entries that a node returns in one page. */
 const PAGE_SIZE = 1000
@@ -57,7 +57,7 @@ export class Entries<T = Value> {
     const request = { system: this.system, prefix: this.prefix, level, pageSize: PAGE_SIZE, pageToken: '' }
     do {
       const page = await this.mesh.ask(State.method.list, request, options)
-      for (const { key, value } of page.entries) yield { ...nameOf(key), value: decoded(value?.data) as T }
+      for (const { key, value } of page.entries) yield { ...nameOf(key), value: decoded(value) as T }
       request.pageToken = page.nextPageToken
     } while (request.pageToken)
   }
@@ -78,7 +78,7 @@ export class Entries<T = Value> {
           yield { kind: 'deleted', ...nameOf(change.key) }
         } else {
           const kind = change.kind === StateChange_Kind.PRESENT ? 'present' : 'changed'
-          yield { kind, ...nameOf(change.key), value: decoded(change.value?.data) as T }
+          yield { kind, ...nameOf(change.key), value: decoded(change.value) as T }
         }
       }
       if (message.snapshotComplete) yield { kind: 'complete' }
@@ -93,8 +93,8 @@ function nameOf(stored: StateKey | undefined): EntryName {
 }
 
 /** Returns a value. A single-writer state is stored as type URL, bytes and tags, and is parsed if it is JSON. */
-function decoded(data: Data | undefined): unknown {
-  const value = fromData(data)
+function decoded(stored: StoredValue | undefined): unknown {
+  const value = readerValue(stored)
   const parts = opaqueParts(value)
   if (!parts?.[0].endsWith('JSONType')) return value
   try {

@@ -1,5 +1,7 @@
 /** The errors of the SDK. */
+
 import { Code, ConnectError } from '@connectrpc/connect'
+import { fromText, toText } from './json.js'
 import type { StatusCode } from './status-error.js'
 import { ErrorCode, Outcome as WireOutcome } from './wire/crdtmesh/v1/values_pb.js'
 
@@ -86,7 +88,7 @@ export class Refused extends MeshError {
   ) {
     super(told.code, told.outcome, message || reason)
     // Trailers must be ASCII.
-    this.refusal = inAscii(JSON.stringify({ reason, values }))
+    this.refusal = inAscii(toText({ reason, values }))
     if (this.refusal.length > REFUSAL_CHARS_MAX) {
       throw new RangeError(`${reason}: reason and values of at most ${REFUSAL_CHARS_MAX} characters expected`)
     }
@@ -110,7 +112,7 @@ function refusalClass(reason: string, { cause }: Record<string, unknown>): typeo
 
 function errorOf(code: string, outcome: Outcome, message: string, refusal: string, token = ''): MeshError {
   if (!refusal) return new MeshError(code, outcome, message, token)
-  const { reason, values } = JSON.parse(refusal) as { reason: string; values: Record<string, unknown> }
+  const { reason, values } = fromText(refusal) as { reason: string; values: Record<string, unknown> }
   return new (refusalClass(reason, values))(reason, message, values, { code, outcome })
 }
 

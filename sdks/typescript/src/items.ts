@@ -1,4 +1,5 @@
 /** Decides which object of the state before a turn each object of the new state is, so that unknown fields follow it. */
+import { toText } from './json.js'
 import { type JsonObject, Unreadable } from './releases.js'
 import type { Step } from './shapes.js'
 
@@ -103,7 +104,7 @@ function matchBy(evidence: Evidence, olds: Item[], news: Item[]): void {
   for (const [fact, item] of uniqueBy(evidence, news)) {
     const old = candidates.get(fact)
     if (!old || !item || old.match || item.match || !mayInherit(old, item)) continue
-    const isEqual = JSON.stringify(contentOf(old)) === JSON.stringify(contentOf(item))
+    const isEqual = toText(contentOf(old)) === toText(contentOf(item))
     old.isGuessed = old.path.length > 0 && idOf(old) === undefined && !isEqual
     pair(old, item)
   }
@@ -112,7 +113,7 @@ function matchBy(evidence: Evidence, olds: Item[], news: Item[]): void {
 /** Whether a new object may get the unknown fields of an earlier one. Empty fields say nothing about their object. */
 function mayInherit(old: Item, item: Item): boolean {
   if (!old.path.length && !item.path.length) return true
-  if (idOf(old) !== undefined) return JSON.stringify(idOf(old)) === JSON.stringify(idOf(item))
+  if (idOf(old) !== undefined) return toText(idOf(old)) === toText(idOf(item))
   return unplaced(old).every(([, value]) => isEmpty(value)) || isEditedCopy(old, item)
 }
 
@@ -134,7 +135,7 @@ function isEditedCopy(old: Item, item: Item): boolean {
 function uniqueBy(evidence: Evidence, items: Item[]): Map<string, Item | undefined> {
   const found = new Map<string, Item | undefined>()
   for (const item of items.filter((each) => !each.match && evidence(each) !== undefined)) {
-    const fact = JSON.stringify([item.kind, evidence(item)])
+    const fact = toText([item.kind, evidence(item)])
     found.set(fact, found.has(fact) ? undefined : item)
   }
   return found
@@ -159,7 +160,7 @@ function checkRemovals(removed: Item[], added: Item[]): void {
 
 /** Changes the count of a field with its value, and returns the new count. */
 function count(counts: Map<string, number>, field: [string, unknown], change: number): number {
-  const text = JSON.stringify(field)
+  const text = toText(field)
   const total = (counts.get(text) ?? 0) + change
   counts.set(text, total)
   return total
@@ -174,5 +175,5 @@ function traitsOf(item: Item): string[] {
   const values = scalarsOf(item).filter(([, value]) => value)
   const traits = idOf(item) === undefined ? [item.path, keyOf(item), ...values] : [idOf(item)]
   const scopes = [typeOf(item), slotOf(item)]
-  return scopes.flatMap((scope) => traits.map((trait) => JSON.stringify([item.kind, scope, trait])))
+  return scopes.flatMap((scope) => traits.map((trait) => toText([item.kind, scope, trait])))
 }

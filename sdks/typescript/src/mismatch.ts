@@ -72,14 +72,14 @@ function checkBounds(value: unknown, schema: JsonObject): string | undefined {
   if (typeof value === 'string' && ('minLength' in schema || 'maxLength' in schema)) {
     return checkRange([...value].length, schema.minLength, schema.maxLength, ' characters')
   }
-  if (typeof value !== 'number') return undefined
+  if (typeof value !== 'number' && typeof value !== 'bigint') return undefined
   const { exclusiveMinimum, exclusiveMaximum } = schema
   if (typeof exclusiveMinimum === 'number' && value <= exclusiveMinimum) return `more than ${exclusiveMinimum}`
   if (typeof exclusiveMaximum === 'number' && value >= exclusiveMaximum) return `less than ${exclusiveMaximum}`
   return checkRange(value, schema.minimum, schema.maximum, '')
 }
 
-function checkRange(size: number, least: unknown, most: unknown, unit: string): string | undefined {
+function checkRange(size: number | bigint, least: unknown, most: unknown, unit: string): string | undefined {
   if (typeof least === 'number' && size < least) return `at least ${least}${unit}`
   return typeof most === 'number' && size > most ? `at most ${most}${unit}` : undefined
 }

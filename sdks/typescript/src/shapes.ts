@@ -136,11 +136,12 @@ function matches(pattern: string, name: string): boolean {
 /** Whether a value agrees with a schema's `type`, `const` and `enum`. */
 export function allows(schema: JsonObject, value: unknown): boolean {
   const choices = 'const' in schema ? [schema.const] : schema.enum
-  if (Array.isArray(choices) && !choices.includes(value)) return false
+  if (Array.isArray(choices) && !choices.includes(typeof value === 'bigint' ? Number(value) : value)) return false
   if (schema.type === undefined) return true
   const types = [schema.type].flat()
   if (value === null) return types.includes('null')
   if (Array.isArray(value)) return types.includes('array')
+  if (typeof value === 'bigint') return types.includes('integer') || types.includes('number')
   return types.includes(typeof value) || (Number.isInteger(value) && types.includes('integer'))
 }
 

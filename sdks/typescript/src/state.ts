@@ -13,7 +13,7 @@ import { MeshError, notApplied } from './errors.js'
 import type { Session } from './session.js'
 import { stateIn } from './stored-state.js'
 import type { Transport } from './transport.js'
-import { fromData, toData, type Value, withKeyOrder } from './values.js'
+import { fromData, identity, isUnchanged, readerValue, toData, type Value, withKeyOrder } from './values.js'
 import { watch } from './watch.js'
 import { State, StateKeySchema, type SwapResponseSchema } from './wire/crdtmesh/v1/state_pb.js'
 import { type Data, Level } from './wire/crdtmesh/v1/values_pb.js'
@@ -136,7 +136,7 @@ export class StateEntry {
     const after = options.session?.tokens(this.system) ?? []
     const found = await this.#ask(State.method.get, { ...this.#terms(options), after, parts }, options)
     options.session?.saw(this.system, found.token, after, true)
-    return found.found ? fromData(found.value?.data) : undefined
+    return found.found ? readerValue(found.value) : undefined
   }
 
   /**
@@ -166,7 +166,7 @@ export class StateEntry {
     }
     const found = await this.#ask(State.method.update, request as never, options)
     options.session?.saw(this.system, found.token, before, false)
-    return fromData(found.value?.data)
+    return readerValue(found.value)
   }
 
   /** Removes the entry, and resolves to whether it existed. Concurrent changes survive. */
@@ -179,10 +179,13 @@ export class StateEntry {
 
   /**
    * Writes a linearizable register if it has the expected value; null means no value. The entry is an `LWWRegister`,
-   * and each write needs a majority.
+   * and each write needs a majority. An expected number also matches a whole float, as `get` returns one.
    */
-  compareAndSet(expected: Value | object, value: Value | object, options: SwapOptions = {}): Promise<Swapped> {
-    return this.#swap(State.method.compareAndSet, { expected, value }, options)
+  async compareAndSet(expected: Value | object, value: Value | object, options: SwapOptions = {}): Promise<Swapped> {
+    const found = await this.#swap(State.method.compareAndSet, { expected, value }, options)
+    if (found.applied || !isUnchanged(expected, found.value) || identity(expected) === identity(found.value))
+      return found
+    return this.#swap(State.method.compareAndSet, { expected: found.value, value }, options)
   }
 
   /** Like `compareAndSet`, but replaces any current value. */

@@ -1,5 +1,5 @@
 /** The entries of a set or map in a host. An undo log makes the cost of a turn depend only on what it touches. */
-import { copyOf, isUnchanged } from './values.js'
+import { copyOf, isUnchanged, plainCopyOf } from './values.js'
 
 interface Slot<T> {
   readonly value: T
@@ -13,12 +13,18 @@ export class UndoMap<T> {
   #undo: [key: string, former: Slot<T> | undefined][] = []
   /** The objects that this turn's handler holds. They are not the stored ones, because it may change them in place. */
   #lent = new Map<string, T>()
+  /** The key under which each of those objects was last read or written. */
+  #lentKeys = new Map<T, string>()
   #nextRank = 0
   /** Keys with a lower rank come first, in the order of a full state. */
   #sortedBelow = 0
   #isOrdered = true
 
-  constructor(entries: Iterable<[string, T]> = []) {
+  /** @param holds The elements of a set keep each `Float`, because it is a part of their identity. */
+  constructor(
+    entries: Iterable<[string, T]> = [],
+    private readonly holds: 'values' | 'elements' = 'values',
+  ) {
     for (const [key, value] of entries) this.#slots.set(key, { value, rank: this.#nextRank++ })
   }
 
@@ -42,7 +48,7 @@ export class UndoMap<T> {
   get(key: string): T | undefined {
     const value = this.#slots.get(key)?.value
     if (typeof value !== 'object') return value
-    if (!this.#lent.has(key)) this.#lent.set(key, copyOf(value))
+    if (!this.#lent.has(key)) this.#lend(key, this.holds === 'elements' ? copyOf(value) : plainCopyOf(value))
     return this.#lent.get(key)
   }
 
@@ -50,7 +56,16 @@ export class UndoMap<T> {
     const former = this.#slots.get(key)
     this.#undo.push([key, former])
     this.#slots.set(key, { value: copyOf(value), rank: former?.rank ?? this.#nextRank++ })
-    if (typeof value === 'object') this.#lent.set(key, value)
+    // An edit that is stored under another key is not lost, as when a record serves as a pattern for others.
+    const source = this.holds === 'values' ? this.#lentKeys.get(value) : undefined
+    if (source !== undefined && this.#lent.get(source) === value) this.#lent.delete(source)
+    if (value instanceof Number) this.#lent.delete(key)
+    else if (typeof value === 'object') this.#lend(key, value)
+  }
+
+  #lend(key: string, value: T): void {
+    this.#lent.set(key, value)
+    this.#lentKeys.set(value, key)
   }
 
   delete(key: string): void {
@@ -76,6 +91,7 @@ export class UndoMap<T> {
   commit(): void {
     this.#undo = []
     this.#lent.clear()
+    this.#lentKeys.clear()
   }
 
   rollBack(): void {

@@ -56,9 +56,16 @@ export function validated<S, A, R>(
 function accepted<T>(verdict: Verdict<T>): T {
   if (!verdict.issues) return verdict.value
   const { message = 'invalid', path: steps = [] } = verdict.issues[0] ?? {}
-  const keys = Array.from(steps, (step) => (typeof step === 'object' ? step.key : step))
+  throw invalidArgument(
+    Array.from(steps, (step) => (typeof step === 'object' ? step.key : step)),
+    message,
+  )
+}
+
+/** Returns the refusal of the argument's part at a path. */
+export function invalidArgument(keys: readonly PropertyKey[], message: string): InvalidArgument {
   const path = pathText(keys).slice(0, PATH_CHARS_MAX).toWellFormed()
-  throw new InvalidArgument('invalid_argument', `${path}: ${message}`, { path })
+  return new InvalidArgument('invalid_argument', `${path}: ${message}`, { path })
 }
 
 export function isValidated(handler: object): boolean {

@@ -3,7 +3,7 @@
 import { create } from '@bufbuild/protobuf'
 import { follow } from './follow.js'
 import type { Transport } from './transport.js'
-import { copyOf, fromData, identity, isUnchanged, type Value } from './values.js'
+import { copyOf, fromData, identity, isUnchanged, readerValue, type Value } from './values.js'
 import { warnOnce } from './warnings.js'
 import { State, type StateChange, StateChange_Kind, WatchStateRequestSchema } from './wire/crdtmesh/v1/state_pb.js'
 
@@ -95,12 +95,12 @@ function after(before: Value | undefined, change: StateChange): Value | undefine
   if (change.map) {
     const entries = new Map(Object.entries((before ?? {}) as Record<string, Value>))
     for (const { key, newValue } of change.map.keys) {
-      if (newValue) entries.set(key, fromData(newValue))
+      if (newValue) entries.set(key, readerValue({ type: change.key?.type ?? '', data: newValue }))
       else entries.delete(key)
     }
     return Object.fromEntries(entries)
   }
   return change.kind === StateChange_Kind.DELETED || change.kind === StateChange_Kind.ABSENT
     ? undefined
-    : fromData(change.value?.data)
+    : readerValue(change.value)
 }

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { actor, Stateless, setLogger, TestActor, validated } from 'crdtmesh'
+import { actor, Stateless, TestActor, validated } from 'crdtmesh'
 import { deferInvalid } from '../dist/arguments.js'
 import { mismatchOf } from '../dist/mismatch.js'
 import { encodePayload } from '../dist/payloads.js'
@@ -34,13 +34,25 @@ test('invalid queued work waits for another release only if it has another type'
   assert.equal(await waits(4), false)
 })
 
-test('an argument that contradicts only a JSON Schema runs, and warns once', async () => {
-  const warnings = []
-  setLogger({ warn: ({ action, expected }) => warnings.push([action, expected]) })
-  const schemas = { topUp: { argument: { type: 'integer' } } }
-  const tested = new TestActor('post', actor('wallet', Stateless, { topUp: echo }, { schemas }))
-  for (const argument of [5, '5', 1.5]) assert.equal((await tested.call('topUp', argument)).result, argument)
-  assert.deepEqual(warnings, [['topUp', 'integer']])
+test('an argument that contradicts a JSON Schema is refused, and queued work of another type waits', async () => {
+  const schemas = { topUp: { argument: { type: 'integer', minimum: 1 } } }
+  const hosted = actor('wallet', Stateless, { topUp: echo }, { schemas })
+  const tested = new TestActor('post', hosted)
+  for (const argument of [5, 2n ** 53n + 1n, undefined])
+    assert.equal((await tested.call('topUp', argument)).result, argument)
+  for (const [argument, waits] of [
+    ['5', true],
+    [1.5, true],
+    [0, false],
+    [-(2n ** 53n) - 1n, false],
+  ]) {
+    const reason = await tested.call('topUp', argument).catch((error) => error)
+    assert.equal(reason.reason, 'invalid_argument')
+    assert.deepEqual(reason.values, { path: 'argument' })
+    const [typeUrl, payload] = encodePayload(argument)
+    const queued = deferInvalid(reason, { action: 'topUp', typeUrl, payload, isQueued: true }, hosted)
+    assert.equal(queued instanceof Unreadable, waits)
+  }
 })
 
 test('a mismatch has a path, and a valid argument has no mismatch', () => {

@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs'
 import { test } from 'node:test'
 import { fromBinary, fromJson } from '@bufbuild/protobuf'
 import { EWFlag, GCounter, LWWMap, LWWRegister, ORSet, PNCounter, PNCounterMap } from 'crdtmesh'
-import { fromData, identity } from '../dist/values.js'
+import { fromData, identity, plainCopyOf } from '../dist/values.js'
 import { ChangedPartsSchema } from '../dist/wire/crdtmesh/v1/actors_pb.js'
 import { DataSchema, MutationsSchema } from '../dist/wire/crdtmesh/v1/values_pb.js'
 
@@ -47,7 +47,8 @@ for (const { name, type, steps } of vectors) {
       else if (step.change) state.change(step.change.added.map(read), step.change.removed.map(read))
       else if (step.parts) state.changeKeys(fromJson(ChangedPartsSchema, step.parts))
       else turn(state, step)
-      assert.deepEqual(reading(typeof state.exact === 'bigint' ? state.exact : state.value), reading(read(step.reads)))
+      const expected = type === 'ORSet' ? read(step.reads) : plainCopyOf(read(step.reads)) // only sets give a Float
+      assert.deepEqual(reading(typeof state.exact === 'bigint' ? state.exact : state.value), reading(expected))
     }
   })
 }
