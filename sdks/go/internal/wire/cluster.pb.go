@@ -120,7 +120,7 @@ type Member struct {
 	StateMs uint64 `protobuf:"varint,8,opt,name=state_ms,json=stateMs,proto3" json:"state_ms,omitempty"`
 	// When this node last heard from it, in milliseconds since 1970; 0 for never. For a linked node, at most seconds ago.
 	HeardAtMs uint64 `protobuf:"varint,9,opt,name=heard_at_ms,json=heardAtMs,proto3" json:"heard_at_ms,omitempty"`
-	// Its version of crdtmesh; empty before 0.3.0.
+	// Its version of crdtmesh.
 	Version string `protobuf:"bytes,10,opt,name=version,proto3" json:"version,omitempty"`
 	// When its certificate expires, in seconds since 1970; 0 if it has none or has not announced the time.
 	CertificateEndsS uint64 `protobuf:"varint,11,opt,name=certificate_ends_s,json=certificateEndsS,proto3" json:"certificate_ends_s,omitempty"`
@@ -341,19 +341,17 @@ type StatusResponse struct {
 	// Recommendations. Unlike warnings, they do not indicate a problem.
 	Hints  []string       `protobuf:"bytes,41,rep,name=hints,proto3" json:"hints,omitempty"`
 	Pauses []*PauseStatus `protobuf:"bytes,50,rep,name=pauses,proto3" json:"pauses,omitempty"`
-	// The node applies the tag `crdtmesh.rates`. A host that declares a rate must not register without it.
-	KnowsRates bool `protobuf:"varint,51,opt,name=knows_rates,json=knowsRates,proto3" json:"knows_rates,omitempty"`
-	// The node applies the tag `crdtmesh.init-effects`. A host that declares it must not register without this.
+	// previous release: its SDKs read these two, which are always true.
+	KnowsRates       bool `protobuf:"varint,51,opt,name=knows_rates,json=knowsRates,proto3" json:"knows_rates,omitempty"`
 	KnowsInitEffects bool `protobuf:"varint,57,opt,name=knows_init_effects,json=knowsInitEffects,proto3" json:"knows_init_effects,omitempty"`
 	// Those of `hosts` that serve actors and run beside the node: they connected without credentials, or are called on
-	// loopback. Nodes up to 0.6.0 set neither this field nor the next.
+	// loopback.
 	LocalHosts *uint32 `protobuf:"varint,70,opt,name=local_hosts,json=localHosts,proto3,oneof" json:"local_hosts,omitempty"`
-	// The members that run an older version, each with the earliest version whose features wait for it.
+	// The members that run an older version, each with the version whose features wait for it.
 	AwaitedMembers map[string]string `protobuf:"bytes,71,rep,name=awaited_members,json=awaitedMembers,proto3" json:"awaited_members,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Nodes up to 0.9.0 do not set it.
-	Standing      *StandingStatus `protobuf:"bytes,80,opt,name=standing,proto3" json:"standing,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Standing       *StandingStatus   `protobuf:"bytes,80,opt,name=standing,proto3" json:"standing,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
@@ -1538,8 +1536,7 @@ type ReclaimResponse struct {
 	Counters []*StrandedCounter `protobuf:"bytes,1,rep,name=counters,proto3" json:"counters,omitempty"`
 	// The counters that are left for further requests.
 	Remaining uint32 `protobuf:"varint,2,opt,name=remaining,proto3" json:"remaining,omitempty"`
-	// Rights that were not freed because they may belong to one of the members in `awaited`, which are off or run a
-	// version before 0.4.0.
+	// Rights that were not freed because they may belong to one of the members in `awaited`, which are off.
 	Undecided     uint64   `protobuf:"varint,3,opt,name=undecided,proto3" json:"undecided,omitempty"`
 	Awaited       []string `protobuf:"bytes,4,rep,name=awaited,proto3" json:"awaited,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1736,9 +1733,7 @@ type RevokeResponse struct {
 	// The nodes that have not confirmed the list and the key.
 	Unconfirmed []string `protobuf:"bytes,3,rep,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`
 	// Those of them that are running and have not stored the list. A rotation would partition them.
-	Unable []string `protobuf:"bytes,4,rep,name=unable,proto3" json:"unable,omitempty"`
-	// The nodes that run a version without revocation.
-	Older         []string `protobuf:"bytes,5,rep,name=older,proto3" json:"older,omitempty"`
+	Unable        []string `protobuf:"bytes,4,rep,name=unable,proto3" json:"unable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1797,13 +1792,6 @@ func (x *RevokeResponse) GetUnconfirmed() []string {
 func (x *RevokeResponse) GetUnable() []string {
 	if x != nil {
 		return x.Unable
-	}
-	return nil
-}
-
-func (x *RevokeResponse) GetOlder() []string {
-	if x != nil {
-		return x.Older
 	}
 	return nil
 }
@@ -2849,13 +2837,12 @@ const file_crdtmesh_v1_cluster_proto_rawDesc = "" +
 	"\rRevokeRequest\x12\x18\n" +
 	"\arecords\x18\x01 \x01(\tR\arecords\x12\x1d\n" +
 	"\n" +
-	"gossip_key\x18\x02 \x01(\fR\tgossipKey\"\x97\x01\n" +
+	"gossip_key\x18\x02 \x01(\fR\tgossipKey\"\x87\x01\n" +
 	"\x0eRevokeResponse\x12\x18\n" +
 	"\arecords\x18\x01 \x01(\tR\arecords\x12\x1b\n" +
 	"\tlacks_key\x18\x02 \x01(\bR\blacksKey\x12 \n" +
 	"\vunconfirmed\x18\x03 \x03(\tR\vunconfirmed\x12\x16\n" +
-	"\x06unable\x18\x04 \x03(\tR\x06unable\x12\x14\n" +
-	"\x05older\x18\x05 \x03(\tR\x05older\"\x0e\n" +
+	"\x06unable\x18\x04 \x03(\tR\x06unableJ\x04\b\x05\x10\x06\"\x0e\n" +
 	"\fLeaveRequest\"\x0f\n" +
 	"\rLeaveResponse\"M\n" +
 	"\x0eExplainRequest\x12'\n" +

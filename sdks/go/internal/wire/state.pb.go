@@ -212,7 +212,7 @@ type GetStateRequest struct {
 	// Omit the token from the response. A token takes about 20 bytes for each run of a node that has ever written.
 	WithoutToken bool `protobuf:"varint,5,opt,name=without_token,json=withoutToken,proto3" json:"without_token,omitempty"`
 	// Up to 1,024 elements of a set, or top-level keys of a map or JSON document. The value then has only those of them
-	// that the entry has. Nodes before 0.5.0 return the whole value, so look each of them up in the response.
+	// that the entry has.
 	Parts         []*Data `protobuf:"bytes,6,rep,name=parts,proto3" json:"parts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1342,7 +1342,7 @@ type WatchStateRequest struct {
 	ResumeToken string `protobuf:"bytes,6,opt,name=resume_token,json=resumeToken,proto3" json:"resume_token,omitempty"`
 	// Send only new values, without old values or differences. The node then keeps no values for this watch.
 	Latest bool `protobuf:"varint,7,opt,name=latest,proto3" json:"latest,omitempty"`
-	// Send the pending changes shard by shard, and set `continues`. Nodes up to version 0.9.0 ignore it.
+	// Send the pending changes shard by shard, and set `continues`.
 	WholeUpdates  bool `protobuf:"varint,8,opt,name=whole_updates,json=wholeUpdates,proto3" json:"whole_updates,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -84,7 +84,7 @@ export type GetStateRequest = Message<"crdtmesh.v1.GetStateRequest"> & {
 
   /**
    * Up to 1,024 elements of a set, or top-level keys of a map or JSON document. The value then has only those of them
-   * that the entry has. Nodes before 0.5.0 return the whole value, so look each of them up in the response.
+   * that the entry has.
    *
    * @generated from field: repeated crdtmesh.v1.Data parts = 6;
    */
@@ -711,7 +711,7 @@ export type WatchStateRequest = Message<"crdtmesh.v1.WatchStateRequest"> & {
   latest: boolean;
 
   /**
-   * Send the pending changes shard by shard, and set `continues`. Nodes up to version 0.9.0 ignore it.
+   * Send the pending changes shard by shard, and set `continues`.
    *
    * @generated from field: bool whole_updates = 8;
    */
