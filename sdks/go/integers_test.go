@@ -33,3 +33,8 @@ func TestAnyInACRDTKeepsALargeInteger(t *testing.T) {
 	expectReadBack(t, struct{ ID any }{int64(1<<53 + 1)})
 	expectReadBack(t, []map[string]any{{"id": int64(1<<53 + 1)}})
 }
+
+func TestRefusalKeepsALargeInteger(t *testing.T) {
+	refused := new(Error).refused(`{"reason":"taken","values":{"id":9007199254740993}}`)
+	expectEqual(t, map[string]any{"id": int64(1<<53 + 1)}, refused.Values)
+}

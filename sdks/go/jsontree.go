@@ -33,11 +33,14 @@ func parseJSON(text []byte, at int) *jsonNode {
 	case '{', '[':
 		node.children = map[string]*jsonNode{}
 		for at = skipSeparators(text, at+1); text[at] != '}' && text[at] != ']'; {
-			key, child := strconv.Itoa(len(node.keys)), parseJSON(text, at)
+			var key string
 			if opening == '{' {
-				key = unquoted(child.text)
-				child = parseJSON(text, child.end())
+				end := stringEnd(text, at)
+				key, at = unquoted(text[at:end]), end
+			} else {
+				key = strconv.Itoa(len(node.keys))
 			}
+			child := parseJSON(text, at)
 			node.put(key, child)
 			at = skipSeparators(text, child.end())
 		}
@@ -74,7 +77,10 @@ func stringEnd(text []byte, at int) int {
 }
 
 func skipSeparators(text []byte, at int) int {
-	return len(text) - len(bytes.TrimLeft(text[at:], ",: \t\r\n"))
+	for at < len(text) && (text[at] <= ' ' || text[at] == ',' || text[at] == ':') {
+		at++
+	}
+	return at
 }
 
 func (n *jsonNode) end() int { return n.start + len(n.text) }
@@ -187,8 +193,13 @@ func concrete(value reflect.Value) reflect.Value {
 
 // hasOwnFormat reports whether a type's methods, and not its fields or items, decide what its JSON is.
 func hasOwnFormat(kind reflect.Type) bool {
-	pointer := reflect.PointerTo(kind)
-	return pointer.Implements(marshalerType) || pointer.Implements(textMarshalerType)
+	return pointerImplements(kind, marshalerType) || pointerImplements(kind, textMarshalerType)
+}
+
+// pointerImplements reports whether a pointer to a type has an interface. Each turn asks this for each part of its
+// state, so it first rules out the types that cannot have methods.
+func pointerImplements(kind, wanted reflect.Type) bool {
+	return (kind.Kind() == reflect.Struct || kind.PkgPath() != "") && reflect.PointerTo(kind).Implements(wanted)
 }
 
 func isBytes(kind reflect.Type) bool {

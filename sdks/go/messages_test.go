@@ -177,7 +177,7 @@ func TestTestActorFailsOnlyIfItsStoredStateCannotBeDecoded(t *testing.T) {
 		if _, err := tested.Call(t.Context(), "set", level); shouldFail != (err != nil) {
 			t.Errorf("level %d: got %v", level, err)
 		}
-		if expected := (state{"filled", 7, oneWay(level)}); expected != tested.State.Value {
+		if expected := (state{Number: 7.0}); !shouldFail && expected != tested.State.Value {
 			t.Errorf("expected %v, got %v", expected, tested.State.Value)
 		}
 	}

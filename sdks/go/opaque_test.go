@@ -144,12 +144,11 @@ func TestStateIsUpcastOnceAndRefusedByTheEarlierRelease(t *testing.T) {
 func TestStateThatJSONWouldChangeIsRefused(t *testing.T) {
 	type lossy struct {
 		Text   string
-		Any    any
 		Reason error
 		hidden int
 	}
 	for expected, value := range map[string]lossy{
-		"not UTF-8": {Text: "\xff"}, "int64": {Any: int64(1<<53 + 1)}, "type error": {Reason: errors.New("")}, "hidden": {hidden: 1},
+		"not UTF-8": {Text: "\xff"}, "type error": {Reason: errors.New("")}, "hidden": {hidden: 1},
 	} {
 		if _, err := runTurn(jsonType, `{}`, func(state *lossy) { *state = value }); !strings.Contains(fmt.Sprint(err), expected) {
 			t.Errorf("expected an error with %q, got %v", expected, err)

@@ -9,7 +9,7 @@ import (
 	"example.com/crdtmesh/internal/wire"
 )
 
-func TestCacheSurvivesWritesOfAStateWithAnotherSpelling(t *testing.T) {
+func TestSpellingSurvivesEachTurnAndAnUnstoredFieldDoesNot(t *testing.T) {
 	type till struct {
 		Cents int
 		Turns int `json:"-"`
@@ -27,8 +27,8 @@ func TestCacheSurvivesWritesOfAStateWithAnotherSpelling(t *testing.T) {
 		}
 		state.commit()
 	}
-	if state.Value.Turns != 3 || string(state.text) != `{"cents":7}` {
-		t.Errorf("expected 3 turns and 7 cents, got %d and %s", state.Value.Turns, state.text)
+	if state.Value.Turns != 1 || string(state.text) != `{"cents":7}` {
+		t.Errorf("expected 1 turn and 7 cents, got %d and %s", state.Value.Turns, state.text)
 	}
 }
 

@@ -33,7 +33,7 @@ type refusal struct {
 // refused sets Reason and Values from a serialized refusal, if there is one.
 func (e *Error) refused(text string) *Error {
 	told := refusal{}
-	if text != "" && json.Unmarshal([]byte(text), &told) == nil {
+	if text != "" && unmarshalExact([]byte(text), &told) == nil {
 		e.Reason, e.Values = told.Reason, told.Values
 	}
 	return e

@@ -32,7 +32,7 @@ type Upcaster func(stored map[string]any) error
 //		return nil
 //	})
 //
-// When the actor is activated, its state goes through the upcasters that it has not passed yet. The result is stored
+// When it is read, the actor's state goes through the upcasters that it has not passed yet. The result is stored
 // with the next change, and hosts with fewer upcasters then refuse it. Add an upcaster for each migration, and never
 // remove one. If an upcaster fails, so does the turn, and the state is unchanged.
 func (a *ActorType[S]) Upcast(upcasters ...Upcaster) *ActorType[S] {
