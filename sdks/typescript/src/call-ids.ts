@@ -2,7 +2,6 @@
  * Derives the operation ids of nested calls, as "Nested calls" in sdks/wire.md specifies. The derivation must never
  * change, because another release may make the retry.
  */
-
 import { createHash, randomUUID } from 'node:crypto'
 import { inAscii, MeshError } from './errors.js'
 import type { ActorName } from './handles.js'

@@ -1,5 +1,4 @@
 /** The errors of the SDK. */
-
 import { Code, ConnectError } from '@connectrpc/connect'
 import { fromText, toText } from './json.js'
 import type { StatusCode } from './status-error.js'

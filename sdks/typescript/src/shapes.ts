@@ -16,26 +16,39 @@ export function partsOf(value: unknown): [Step, unknown][] {
 /** The schemas that apply to one value, after `$ref`, `allOf`, `anyOf` and `oneOf` have been followed. */
 export class Shape {
   readonly #root: unknown
-  readonly #value: unknown
+  /** The shapes that are the same for every value, by their schemas, so that the records of a list share one. */
+  readonly #shared: Map<unknown, Shape>
   readonly #schemas: JsonObject[] = []
   /** The alternatives of a union of which several fit. Their fields are declared, but their defaults do not apply. */
   readonly #uncertain = new Set<unknown>()
+  #hasUnion = false
+  #names: readonly string[] | undefined
 
-  private constructor(root: unknown, value: unknown) {
+  private constructor(root: unknown, shared: Map<unknown, Shape>) {
     this.#root = root
-    this.#value = value
+    this.#shared = shared
   }
 
-  static of(value: unknown, schema: unknown, root = schema): Shape {
-    const shape = new Shape(root, value)
-    shape.#add(schema, true)
-    return shape
+  static of(value: unknown, schema: unknown): Shape {
+    return new Shape(schema, new Map()).#shapeOf(value, schema)
   }
 
   /** Returns the shape of a field or item of the value. */
   at(step: Step, part: unknown): Shape {
-    const shape = new Shape(this.#root, part)
-    for (const schema of this.#schemas) shape.#add(schemaAt(schema, step), !this.#uncertain.has(schema))
+    const describing = this.#schemas.filter((schema) => isObject(schemaAt(schema, step)))
+    const only = describing.length === 1 && describing[0]
+    if (only && !this.#uncertain.has(only)) return this.#shapeOf(part, schemaAt(only, step))
+    const shape = new Shape(this.#root, this.#shared)
+    for (const schema of describing) shape.#add(part, schemaAt(schema, step), !this.#uncertain.has(schema))
+    return shape
+  }
+
+  #shapeOf(value: unknown, schema: unknown): Shape {
+    const known = this.#shared.get(schema)
+    if (known) return known
+    const shape = new Shape(this.#root, this.#shared)
+    shape.#add(value, schema, true)
+    if (!shape.#hasUnion) this.#shared.set(schema, shape)
     return shape
   }
 
@@ -50,56 +63,58 @@ export class Shape {
   }
 
   /** The names under `properties`. */
-  get names(): string[] {
-    return [...new Set(this.#schemas.flatMap((schema) => Object.keys(objectOr(schema.properties))))]
+  get names(): readonly string[] {
+    this.#names ??= [...new Set(this.#schemas.flatMap((schema) => Object.keys(objectOr(schema.properties))))]
+    return this.#names
   }
 
   /** The value's fields that the schema neither lists nor explicitly allows. A schema that lists none allows all. */
-  get undeclared(): string[] {
-    if (!this.isClosed && !this.names.length) return []
-    return Object.keys(objectOr(this.#value)).filter((name) => !this.#schemas.some((each) => schemaAt(each, name)))
+  undeclaredIn(value: unknown): string[] {
+    if (!this.names.length && !this.isClosed) return []
+    return Object.keys(objectOr(value)).filter((name) => !this.#schemas.some((each) => schemaAt(each, name)))
   }
 
   get default(): unknown {
     return this.#schemas.find((schema) => 'default' in schema && !this.#uncertain.has(schema))?.default
   }
 
-  #add(schema: unknown, isCertain: boolean): void {
+  #add(value: unknown, schema: unknown, isCertain: boolean): void {
     if (!isObject(schema) || this.#schemas.includes(schema)) return
     this.#schemas.push(schema)
     if (!isCertain) this.#uncertain.add(schema)
     if (typeof schema.$ref === 'string') {
       // A schema in another document may declare any field.
-      this.#add(referenced(this.#root, schema.$ref) ?? { additionalProperties: true }, isCertain)
+      this.#add(value, referenced(this.#root, schema.$ref) ?? { additionalProperties: true }, isCertain)
     }
-    for (const part of listOr(schema.allOf)) this.#add(part, isCertain)
-    for (const branch of [schema.then, schema.else]) this.#add(branch, false)
-    for (const union of [schema.anyOf, schema.oneOf]) {
-      const closest = this.#closest(listOr(union))
-      for (const each of closest) this.#add(each, isCertain && closest.length === 1)
+    for (const part of listOr(schema.allOf)) this.#add(value, part, isCertain)
+    for (const branch of [schema.then, schema.else]) this.#add(value, branch, false)
+    for (const union of [schema.anyOf, schema.oneOf].filter(Array.isArray)) {
+      this.#hasUnion = true
+      const closest = this.#closest(value, union)
+      for (const each of closest) this.#add(value, each, isCertain && closest.length === 1)
     }
   }
 
   /** Returns the alternatives that the value contradicts least. */
-  #closest(alternatives: unknown[]): unknown[] {
-    const distances = alternatives.map((each) => Shape.of(this.#value, each, this.#root).#distance())
+  #closest(value: unknown, alternatives: unknown[]): unknown[] {
+    const distances = alternatives.map((each) => this.#shapeOf(value, each).#distance(value))
     const least = Math.min(...distances)
     return alternatives.filter((_, index) => distances[index] === least)
   }
 
   /** Returns 3 for another type, 2 for another discriminator, 1 if a required field is missing, and otherwise 0. */
-  #distance(): number {
-    if (this.#isContradicted()) return 3
-    const fields = objectOr(this.#value)
+  #distance(value: unknown): number {
+    if (this.#isContradicted(value)) return 3
+    const fields = objectOr(value)
     const scalars = Object.entries(fields).filter(([, part]) => typeof part !== 'object')
-    if (scalars.some(([name, part]) => this.at(name, part).#isContradicted())) return 2
+    if (scalars.some(([name, part]) => this.at(name, part).#isContradicted(part))) return 2
     const required = this.#schemas.flatMap((schema) => listOr(schema.required).map(String))
     const isMissing = (name: string) => !Object.hasOwn(fields, name) && this.at(name, undefined).default === undefined
     return required.some(isMissing) ? 1 : 0
   }
 
-  #isContradicted(): boolean {
-    return this.#schemas.some((schema) => !allows(schema, this.#value))
+  #isContradicted(value: unknown): boolean {
+    return this.#schemas.some((schema) => !allows(schema, value))
   }
 }
 
@@ -121,8 +136,10 @@ export function schemaAt(schema: JsonObject, step: Step): unknown {
     if (Array.isArray(schema.items)) return schema.items[step] ?? schema.additionalItems
     return listOr(schema.prefixItems)[step] ?? schema.items
   }
+  const listed = own(objectOr(schema.properties), step)
+  if (listed !== undefined) return listed
   const matching = Object.entries(objectOr(schema.patternProperties)).find(([pattern]) => matches(pattern, step))
-  return own(objectOr(schema.properties), step) ?? matching?.[1] ?? furtherFields(schema)
+  return matching?.[1] ?? furtherFields(schema)
 }
 
 function matches(pattern: string, name: string): boolean {
@@ -188,7 +205,25 @@ export function addSchemaDefaults(value: unknown, shape: Shape): void {
       if (initial !== undefined) value[name] = structuredClone(initial)
     }
   }
-  for (const [step, part] of partsOf(value)) addSchemaDefaults(part, shape.at(step, part))
+  for (const [step, part] of containersIn(value)) addSchemaDefaults(part, shape.at(step, part))
+}
+
+/** Whether a value has a field that its schema does not declare, at any depth. */
+export function hasUndeclared(value: unknown, shape: Shape): boolean {
+  if (shape.isEmpty) return false
+  if (shape.undeclaredIn(value).length) return true
+  return containersIn(value).some(([step, part]) => hasUndeclared(part, shape.at(step, part)))
+}
+
+/** Like `partsOf`, but only the objects and lists. Each turn walks its state, so this allocates nothing for scalars. */
+function containersIn(value: unknown): [Step, unknown][] {
+  const found: [Step, unknown][] = []
+  if (typeof value !== 'object' || value === null || value instanceof Uint8Array) return found
+  for (const step of Array.isArray(value) ? value.keys() : Object.keys(value)) {
+    const part = (value as JsonObject)[step]
+    if (typeof part === 'object' && part !== null) found.push([step, part])
+  }
+  return found
 }
 
 /** Queued work has a field for which it must wait. */
@@ -210,7 +245,7 @@ export function refuseUnknown(
   ignored: readonly string[] = [],
 ): Dropped[] {
   if (shape.isEmpty || typeof value !== 'object' || value instanceof Uint8Array) return []
-  const unknown = shape.undeclared.filter((name) => shape.isClosed || !codeNames.words.has(name))
+  const unknown = shape.undeclaredIn(value).filter((name) => shape.isClosed || !codeNames.words.has(name))
   const awaited = unknown.find((name) => !ignored.includes(name))
   if (awaited !== undefined) throw new UnknownField(awaited)
   const dropped = partsOf(value).flatMap(([step, part]) =>

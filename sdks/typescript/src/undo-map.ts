@@ -13,7 +13,7 @@ export class UndoMap<T> {
   #undo: [key: string, former: Slot<T> | undefined][] = []
   /** The objects that this turn's handler holds. They are not the stored ones, because it may change them in place. */
   #lent = new Map<string, T>()
-  /** The key under which each of those objects was last read or written. */
+  /** The key under which each of those objects was last written, or read from a map. */
   #lentKeys = new Map<T, string>()
   #nextRank = 0
   /** Keys with a lower rank come first, in the order of a full state. */
@@ -48,7 +48,9 @@ export class UndoMap<T> {
   get(key: string): T | undefined {
     const value = this.#slots.get(key)?.value
     if (typeof value !== 'object') return value
-    if (!this.#lent.has(key)) this.#lend(key, this.holds === 'elements' ? copyOf(value) : plainCopyOf(value))
+    if (this.#lent.has(key)) return this.#lent.get(key)
+    if (this.holds === 'elements') this.#lent.set(key, copyOf(value))
+    else this.#lend(key, plainCopyOf(value))
     return this.#lent.get(key)
   }
 
@@ -57,7 +59,8 @@ export class UndoMap<T> {
     this.#undo.push([key, former])
     this.#slots.set(key, { value: copyOf(value), rank: former?.rank ?? this.#nextRank++ })
     // An edit that is stored under another key is not lost, as when a record serves as a pattern for others.
-    const source = this.holds === 'values' ? this.#lentKeys.get(value) : undefined
+    // That does not excuse the edit of an element that was read from a set, because the former element stays in it.
+    const source = this.#lentKeys.get(value)
     if (source !== undefined && this.#lent.get(source) === value) this.#lent.delete(source)
     if (value instanceof Number) this.#lent.delete(key)
     else if (typeof value === 'object') this.#lend(key, value)

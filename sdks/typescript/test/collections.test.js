@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { actor, Float, LWWMap, LWWRegister, ORSet, PNCounterMap, setLogger, TestActor } from 'crdtmesh'
+import { actor, Float, LWWMap, LWWRegister, ORSet, PNCounterMap, TestActor } from 'crdtmesh'
 import { fromData, toData } from '../dist/values.js'
 
 function loaded(value) {
@@ -37,14 +37,10 @@ test('a value that is changed in place counts only if it is put and committed', 
   assert.deepEqual(state.get('milk'), { stock: 4 })
 })
 
-/** Runs `edit` twice on a state that `fill` has written, and returns the warnings. */
-async function warningsOf(t, State, fill, edit) {
-  const warnings = []
-  setLogger({ warn: (_, message) => warnings.push(message) })
-  t.after(() => setLogger())
-  const tested = new TestActor('shop', actor(t.name, State, { fill, edit }))
+/** Runs `edit` twice on a state that `fill` has written. */
+async function editTwice(State, fill, edit) {
+  const tested = new TestActor('shop', actor('menu', State, { fill, edit }))
   for (const action of ['fill', 'edit', 'edit']) await tested.call(action)
-  return warnings
 }
 
 const putTea = (state) => state.put('tea', { cents: 100, tags: ['hot'], image: Uint8Array.of(1) })
@@ -56,10 +52,9 @@ for (const [name, edit] of Object.entries({
   'a removed field': (tea) => delete tea.cents,
   bytes: (tea) => tea.image.fill(2),
 })) {
-  test(`an edit of ${name} that is not put warns once, and names the statement`, async (t) => {
-    const warnings = await warningsOf(t, LWWMap, putTea, (state) => void edit(state.get('tea')))
-    assert.equal(warnings.length, 1)
-    assert.match(warnings[0], /state\.put\(key, value\)/)
+  test(`an edit of ${name} that is not put fails its turn, and names the statement`, async () => {
+    const editTea = (state) => void edit(state.get('tea'))
+    await assert.rejects(editTwice(LWWMap, putTea, editTea), /state\.put\(key, value\)/)
   })
 }
 
@@ -68,16 +63,26 @@ for (const [name, edit] of Object.entries({
   'puts its edit': (state) => state.put('tea', Object.assign(state.get('tea'), { cents: 1 })),
   'removes the edited value': (state) => state.get('tea')?.tags.pop() && state.remove('tea'),
   'replaces an object by a number': (state) => state.get('tea') && state.put('tea', 5),
+  'edits a clone': (state) => structuredClone(state.get('tea')).tags.push('new'),
+  'puts an edited record under another key': (state) => state.put('jam', Object.assign(state.get('tea'), { cents: 1 })),
 })) {
-  test(`a handler that ${name} gets no warning`, async (t) => {
-    assert.deepEqual(await warningsOf(t, LWWMap, putTea, edit), [])
-  })
+  test(`a handler that ${name} succeeds`, () => assert.doesNotReject(editTwice(LWWMap, putTea, edit)))
 }
 
-test('an edit of an element of a set warns', async (t) => {
+test('an edit of an element of a set fails its turn, even if the result is added', async () => {
   const fill = (state) => state.add({ cents: 100 })
-  const [warning] = await warningsOf(t, ORSet, fill, (state) => (state.value[0].cents += 1))
-  assert.match(warning, /state\.remove\(element\) before the change/)
+  const raise = (state) => Object.assign(state.value[0], { cents: 101 })
+  for (const edit of [raise, (state) => state.add(raise(state))]) {
+    await assert.rejects(editTwice(ORSet, fill, edit), /state\.remove\(element\) before the change/)
+  }
+})
+
+test('an object of the handler may be the pattern for several elements of a set', () => {
+  const [state, seat] = [new ORSet(), { row: 0 }]
+  for (const row of [1, 2]) state.add(Object.assign(seat, { row }))
+  assert.equal(state.lostEdit(), undefined)
+  state.commit()
+  assert.deepEqual(state.value, [{ row: 1 }, { row: 2 }])
 })
 
 test('a failed turn leaves nothing in a register', () => {
@@ -93,13 +98,13 @@ test('a failed turn leaves nothing in a register', () => {
   assert.deepEqual(state.value, { discount: 10, tags: [] })
 })
 
-test('an edit of a register that is not set warns', async (t) => {
+test('an edit of a register that is not set fails its turn', async () => {
   const fill = (state) => state.set({ cents: 100 })
-  const [warning] = await warningsOf(t, LWWRegister, fill, (state) => (state.value.cents += 1))
-  assert.match(warning, /state\.set\(value\)/)
+  const edit = (state) => (state.value.cents += 1)
+  await assert.rejects(editTwice(LWWRegister, fill, edit), /state\.set\(value\)/)
 })
 
-test('a field that is undefined is left out, without a warning', () => {
+test('a field that is undefined is left out, and is no edit', () => {
   const line = { dish: 'tea', note: undefined }
   const [map, set] = [new LWWMap(), new ORSet()]
   map.put('tea', line)
@@ -114,11 +119,11 @@ test('a field that is undefined is left out, without a warning', () => {
 test('a whole float has the methods of a number, and stays a float in a clone', () => {
   const tea = { kilos: new Float(3), image: Uint8Array.of(1) }
   const state = loaded({ tea })
-  assert.equal(state.get('tea').kilos.toFixed(2), '3.00')
-  state.put('tea', structuredClone(state.get('tea')))
+  assert.equal(tea.kilos.toFixed(2), '3.00')
+  state.put('tea', structuredClone(tea))
   assert.equal(state.lostEdit(), undefined)
   state.commit()
-  assert.deepEqual(state.get('tea'), tea)
+  assert.deepEqual(state.get('tea'), { ...tea, kilos: 3 })
   assert.deepEqual(toData(structuredClone(tea)), toData(tea))
 })
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { actor, opaque, setLogger } from 'crdtmesh'
+import { actor, opaque } from 'crdtmesh'
 import { codeNamesOf } from '../dist/code-names.js'
 import { decodePayload, encodePayload } from '../dist/payloads.js'
 import { refuseUnknown, Shape } from '../dist/shapes.js'
@@ -330,28 +330,13 @@ for (const added of [{}, { note: 'new' }]) {
   })
 }
 
-test('objects that a test has read or assigned stay in the state', async () => {
+test("a test's own change is committed as a copy", async () => {
   const order = new TestActor('shop', actor('order', Order, ORDER_HANDLERS))
-  const { value } = order.state
-  const shipping = { lines: [] }
-  value.shipping = shipping
+  const shipping = { lines: ['Bonn'] }
+  order.state.value.shipping = shipping
   await order.call('edit')
-  await order.call('edit')
-  assert.equal(order.state.value, value)
-  assert.deepEqual(shipping.lines, ['Ulm', 'Ulm'])
-})
-
-test('a getter of the state is evaluated again after an edit', async () => {
-  const Counted = opaque(() => ({
-    shipping: { lines: [] },
-    get count() {
-      return this.shipping.lines.length
-    },
-  }))
-  const order = new TestActor('shop', actor('order', Counted, ORDER_HANDLERS))
-  await order.call('edit')
-  await order.call('edit')
-  assert.equal(order.state.value.count, 2)
+  assert.deepEqual(order.state.value.shipping.lines, ['Bonn', 'Ulm'])
+  assert.deepEqual(shipping.lines, ['Bonn'])
 })
 
 const Bytes = opaque(() => Buffer.from([0]))
@@ -415,21 +400,3 @@ for (const { kind, part, make } of EDITABLE) {
     })
   }
 }
-
-test('a host warns if two actors hold a constant beside a getter', async (t) => {
-  const warnings = []
-  setLogger({ warn: (_, message) => warnings.push(message) })
-  t.after(() => setLogger())
-  const State = opaque(() => ({
-    plans: [],
-    get latest() {
-      return this.plans.at(-1)
-    },
-  }))
-  const free = {}
-  const handlers = { add: ({ value }) => value.plans.push(free) }
-  await new TestActor('shop', actor('ada', State, handlers)).call('add')
-  assert.deepEqual(warnings, [])
-  await new TestActor('shop', actor('bob', State, handlers)).call('add')
-  assert.match(warnings.join(), /an object has two places/)
-})

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { actor, opaque, PNCounter, StatusError, setLogger, TestActor, validated } from 'crdtmesh'
+import { actor, opaque, PNCounter, StatusError, TestActor, validated } from 'crdtmesh'
 import { Cell } from '../dist/cell.js'
 import { StreamingCalls } from '../dist/streaming-calls.js'
 
@@ -42,40 +42,31 @@ test('a misspelt status code or streaming action is refused', () => {
   assert.throws(() => actor('meter', PNCounter, {}, { readsRequests: ['Sum'] }), /has no action "Sum"/)
 })
 
-for (const end of ['next:1', 'close:1']) {
-  test(`a stream keeps its objects, which are unshared after ${end}`, async (t) => {
-    const warnings = []
-    setLogger({ warn: (_, message) => warnings.push(message) })
-    t.after(() => setLogger())
-    const State = opaque(() => ({}))
-    const hosted = actor('order', State, {
-      *Fill({ value }) {
-        const lines = []
-        value.billing = lines
-        yield {}
-        lines.push('Ulm')
-        value.shipping = lines
-        yield {}
-      },
-      edit: ({ value }) => value.shipping.push('Bonn'),
-    })
-    const state = new State()
-    const cell = new Cell({ system: 'shop', name: 'order', parent: '' }, hosted, { add() {} }, undefined, state)
-    const calls = new StreamingCalls()
-    const run = (action, step) =>
-      new Promise((onEnd) => {
-        const context = { metadata: { 'crdtmesh.stream': step }, continueAs: (next) => next, abort() {} }
-        context.logFields = { actor: t.name }
-        const task = { turn: 1n, action, typeUrl: '', payload: Buffer.from(''), context, onEnd }
-        calls.route(task, cell).add(task)
-      })
-    await run('Fill', 'open:1')
-    await run('get')
-    assert.deepEqual(warnings, [])
-    await run('Fill', 'next:1')
-    assert.match(warnings.join(), /an object has two places/)
-    await run('Fill', end)
-    await run('edit')
-    assert.deepEqual(state.value, { billing: ['Ulm'], shipping: ['Ulm', 'Bonn'] })
+test('each step of a stream reads the committed state, and shares no object with an earlier step', async () => {
+  const State = opaque(() => ({}))
+  const hosted = actor('order', State, {
+    *Fill(state) {
+      const lines = []
+      state.value.billing = lines
+      yield {}
+      lines.push('Ulm')
+      state.value.shipping = lines
+      yield {}
+    },
+    edit: ({ value }) => value.shipping.push('Bonn'),
   })
-}
+  const state = new State()
+  const cell = new Cell({ system: 'shop', name: 'order', parent: '' }, hosted, { add() {} }, undefined, state)
+  const calls = new StreamingCalls()
+  const run = (action, step) =>
+    new Promise((onEnd) => {
+      const context = { metadata: { 'crdtmesh.stream': step }, continueAs: (next) => next, abort() {} }
+      const task = { turn: 1n, action, typeUrl: '', payload: Buffer.from(''), context, onEnd }
+      calls.route(task, cell).add(task)
+    })
+  await run('Fill', 'open:1')
+  await run('Fill', 'next:1')
+  await run('edit')
+  state.begin()
+  assert.deepEqual(state.value, { billing: [], shipping: ['Ulm', 'Bonn'] })
+})

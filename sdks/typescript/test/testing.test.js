@@ -70,12 +70,12 @@ test('renames do not change the ids of nested calls', () => {
   assert.deepEqual(idOf('desk', 'shelf', 'sell', renames), idOf('till', 'stock', 'take', {}))
 })
 
-test('a turn without operations leaves no change in the objects that it has read', async () => {
+test('a turn that only edits a value in place fails, and leaves no change in it', async () => {
   const quote = (state) => state.get('tea').push('discount')
   const prices = actor('prices', LWWMap, { quote })
   const shop = new TestActor('shop', prices)
   shop.state.put('tea', ['price'])
-  await shop.call('quote')
+  await assert.rejects(shop.call('quote'), /changed in place/)
   assert.deepEqual(shop.state.value, { tea: ['price'] })
 })
 

@@ -50,13 +50,8 @@ test('the tags of a failed turn reach neither a queued answer nor the next turn'
   assert.deepEqual([answer.tags.name, state.tags.name], ['committed', 'committed'])
 })
 
-test('the first payload with an integer that is rounded causes a warning', (t) => {
-  const warn = t.mock.method(process, 'emitWarning', () => {})
-  for (const text of ['"9007199254740993"', '1000000000000000000', '[9007199254740995]', '9007199254740997']) {
-    assert.deepEqual(decodePayload(JSON_TYPE, wrapped(text)), JSON.parse(text))
-  }
-  assert.equal(warn.mock.callCount(), 1)
-  assert.match(warn.mock.calls[0].arguments[0], /9007199254740995/)
+test('a payload keeps the digits of a large integer', () => {
+  assert.deepEqual(decodePayload(JSON_TYPE, wrapped('[9007199254740995]')), [9007199254740995n])
 })
 
 const ORDER = { system: 'shop', name: '42', parent: 'order' }
