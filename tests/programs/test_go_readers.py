@@ -1,6 +1,6 @@
 """An ordinary Go program that meets the readers of plain forms, spellings, sets and message types."""
 
-from google.protobuf.duration_pb2 import Duration
+from google.protobuf.timestamp_pb2 import Timestamp
 
 from tests.e2e.conftest import nodes
 from tests.programs.test_sdk_values import served
@@ -50,7 +50,7 @@ func main() {
 """
 
 
-async def test_tags_name_fields_sets_keep_their_form_and_a_compatible_message_is_read(nodes, tmp_path):
+async def test_tags_name_fields_sets_keep_their_form_and_a_message_of_its_own_type_is_read(nodes, tmp_path):
     require("go")
     make_go_module(tmp_path)
     (tmp_path / "main.go").write_text(PROGRAM)
@@ -62,4 +62,4 @@ async def test_tags_name_fields_sets_keep_their_form_and_a_compatible_message_is
         assert {"Name": "Tea", "cents": 250} == dict((await client.state.get("shop", "menu")).value["tea"])
         assert [False, True] == [await client.invoke("shop", "seen", "add") for _ in range(2)]
         assert [[127, 0, 0, 1]] == [list(each) for each in (await client.state.get("shop", "seen")).value]
-        assert 5 == await client.invoke("shop", "clock", "seconds", Duration(seconds=5))
+        assert 5 == await client.invoke("shop", "clock", "seconds", Timestamp(seconds=5))

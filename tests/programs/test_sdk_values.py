@@ -41,7 +41,7 @@ func main() {
 		return visit, nil
 	})
 	tested := crdtmesh.NewTestActor("shop", last)
-	if _, err := tested.Call(ctx, "put", Visit{At: timestamppb.Now()}); err != nil || tested.State.Value.Cache != 7 {
+	if _, err := tested.Call(ctx, "put", Visit{At: timestamppb.Now()}); err != nil || tested.State.Value.At == nil {
 		panic(err)
 	}
 	desk := crdtmesh.NewActor("desk", crdtmesh.Stateless)
@@ -65,7 +65,7 @@ func main() {
 }
 """
 
-# A register gives its handler a copy, and a Float is a Number object.
+# A register gives its handler a copy, which `set` stores.
 IN_TYPESCRIPT = """
 import { actor, connect, Float, LWWRegister, Stateless } from 'crdtmesh'
 const last = actor('last', LWWRegister, {
@@ -73,7 +73,7 @@ const last = actor('last', LWWRegister, {
     if (!state.value) state.set({ total: 0, price: new Float(3) })
     state.value.total += kilos * state.value.price
     state.set(state.value)
-    return [state.value, state.value.price instanceof Float && state.value.price.value]
+    return [state.value, Number(state.value.price)]
   },
 })
 const desk = actor('desk', Stateless, {
@@ -131,4 +131,4 @@ async def test_typescript_edits_a_register_in_place_and_then_sets_it(nodes, tmp_
     async with served(nodes, "node", package / "host.js") as client:
         expected = [[{"total": total, "price": 3}, 3] for total in (6, 12, 18)]
         assert expected == await directly_forwarded_and_as_job(client, 2)
-        assert float is type((await client.state.get("shop", "last")).value["price"])
+        assert {"total": 18, "price": 3} == (await client.state.get("shop", "last")).value

@@ -1,4 +1,4 @@
-"""Checks `classes --ts_schemas` in a built project: types promise only what arrives, and schemas agree with a node."""
+"""Checks `classes --ts_out` in a built project: types promise only what arrives, and schemas agree with a node."""
 
 import json
 
@@ -81,7 +81,7 @@ def check_schemas(project):
     (protos / "sub").mkdir(parents=True)
     (protos / "shop.PROTO").write_text(SHOP)  # as some Windows tools save it
     (protos / "sub/meter.proto").write_text(METER)
-    run("crdtmesh", "classes", protos.name, "--ts_out=src/shop", "--ts_schemas", folder=project)
+    run("crdtmesh", "classes", protos.name, "--ts_out=src/shop", folder=project)
     (project / "src/shop/read.ts").write_text(PROGRAM)
     run("npx", "tsc", folder=project)
 

@@ -51,7 +51,7 @@ type bill struct {
 }
 type booked struct { Numbers []int `json:"numbers"` }
 
-var ledger = crdtmesh.NewActor("ledger", crdtmesh.Own[booked]).IsolateState().
+var ledger = crdtmesh.NewActor("ledger", crdtmesh.Own[booked]).
     Handle("book", func(_ context.Context, state *crdtmesh.Opaque[booked], next bill) error {
         state.Value.Numbers = append(state.Value.Numbers, next.Number)
         return nil
@@ -75,7 +75,7 @@ const Bill = z.object({
 })
 export const ledger = actor('ledger', opaque(() => ({ numbers: [] as number[] })), {
   book: validated(Bill, (state, bill) => { state.value.numbers.push(bill.number) }),
-}, { isolateState: true })
+})
 export const cashier = actor('cashier', Stateless, {
   charge: validated(Bill, async (_, bill, turn) => {
     await turn.call('ledger', 'book', bill, { operationId: bill.name })

@@ -29,7 +29,7 @@ func main() {
 			total.Increment(payment.AmountCents)
 			return nil
 		})
-	mesh, err := crdtmesh.Connect(context.Background(), crdtmesh.StrictMessages())
+	mesh, err := crdtmesh.Connect(context.Background())
 	if err != nil {
 		log.Fatal(err)
 	}
