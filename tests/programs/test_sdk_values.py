@@ -131,4 +131,4 @@ async def test_typescript_edits_a_register_in_place_and_then_sets_it(nodes, tmp_
     async with served(nodes, "node", package / "host.js") as client:
         expected = [[{"total": total, "price": 3}, 3] for total in (6, 12, 18)]
         assert expected == await directly_forwarded_and_as_job(client, 2)
-        assert {"total": 18, "price": 3} == (await client.state.get("shop", "last")).value
+        assert float is type((await client.state.get("shop", "last")).value["price"])

@@ -1,5 +1,5 @@
 /** The entries of a set or map in a host. An undo log makes the cost of a turn depend only on what it touches. */
-import { copyOf, isUnchanged, plainCopyOf } from './values.js'
+import { copyOf, isUnchanged, plainCopyOf, withFloatsOf } from './values.js'
 
 interface Slot<T> {
   readonly value: T
@@ -54,21 +54,32 @@ export class UndoMap<T> {
     return this.#lent.get(key)
   }
 
-  set(key: string, value: T): void {
+  /** Returns what a write of a value stores. If it is an edit of a value that this turn has read, it keeps the floats. */
+  storedForm(key: string, value: T): T {
+    const source = this.#lentKeys.get(value) ?? key
+    return this.#lent.has(source) ? withFloatsOf(this.#former(source), value) : value
+  }
+
+  /** Returns the value of a key, or else the one that this turn has removed, as when it renames a record. */
+  #former(key: string): T | undefined {
+    return (this.#slots.get(key) ?? this.#undo.findLast(([changed]) => changed === key)?.[1])?.value
+  }
+
+  set(key: string, value: T, stored = value): void {
     const former = this.#slots.get(key)
     this.#undo.push([key, former])
-    this.#slots.set(key, { value: copyOf(value), rank: former?.rank ?? this.#nextRank++ })
+    this.#slots.set(key, { value: copyOf(stored), rank: former?.rank ?? this.#nextRank++ })
     // An edit that is stored under another key is not lost, as when a record serves as a pattern for others.
     // That does not excuse the edit of an element that was read from a set, because the former element stays in it.
     const source = this.#lentKeys.get(value)
     if (source !== undefined && this.#lent.get(source) === value) this.#lent.delete(source)
-    if (value instanceof Number) this.#lent.delete(key)
-    else if (typeof value === 'object') this.#lend(key, value)
+    if (typeof value === 'object' && !(value instanceof Number)) this.#lend(key, value)
+    else this.#lent.delete(key)
   }
 
   #lend(key: string, value: T): void {
     this.#lent.set(key, value)
-    this.#lentKeys.set(value, key)
+    if (typeof value === 'object') this.#lentKeys.set(value, key)
   }
 
   delete(key: string): void {

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
-import { test } from 'node:test'
+import { mock, test } from 'node:test'
 import { actor, Float, LWWMap, LWWRegister, ORSet, opaque, TestActor } from 'crdtmesh'
+import { identity } from '../dist/values.js'
 
 async function stored(value) {
   const put = (state) => {
@@ -36,4 +37,39 @@ test('maps and registers give a whole float as a number, and sets as a Float', (
   assert.equal(register.value, 0)
   for (const element of set.value) assert.ok(set.remove(element))
   for (const state of [map, register, set]) assert.equal(state.lostEdit(), undefined)
+})
+
+test('an edit keeps the whole floats that it does not change', () => {
+  const tea = { count: 1, kilos: new Float(3), sizes: [1, new Float(1)] }
+  const counted = { ...tea, count: 2 }
+  const rename = (map) => {
+    const moved = map.get('tea')
+    map.remove('tea')
+    map.put('chai', moved)
+  }
+  for (const [edit, expected] of [
+    [(map) => map.put('tea', Object.assign(map.get('tea'), { count: 2 })), counted],
+    [(map) => map.put('tea', { ...map.get('tea'), count: 2 }), counted],
+    [(map) => map.put('tea', { ...map.get('tea'), kilos: 4 }), { ...tea, kilos: 4 }],
+    [(map) => map.put('tea', { kilos: 3 }), { kilos: 3 }],
+    [rename, tea],
+  ]) {
+    const map = new LWWMap()
+    map.load({ tea })
+    const record = mock.method(map, 'record')
+    edit(map)
+    assert.equal(identity(record.mock.calls.at(-1).arguments[2]), identity(expected))
+    assert.equal(map.lostEdit(), undefined)
+  }
+})
+
+test('a register keeps a whole float through several edits', () => {
+  const register = new LWWRegister()
+  register.load({ count: 0, kilos: new Float(3) })
+  const record = mock.method(register, 'record')
+  for (const count of [1, 2]) {
+    register.set({ ...register.value, count })
+    register.commit()
+    assert.equal(identity(record.mock.calls.at(-1).arguments[1]), identity({ count, kilos: new Float(3) }))
+  }
 })
