@@ -1,6 +1,6 @@
 """Fails if the source or the manual mentions a release before the previous one, outside the places that must.
 
-Such a mention nearly always explains code that only old nodes or programs need, which is deleted. A comment that begins
+Such a mention nearly always explains code that only earlier releases need, which is deleted. A comment that begins
 with `stored data:` or `previous release:` exempts its line.
 """
 

@@ -25,6 +25,8 @@ _UNIX_COMMANDS: Final = frozenset({"up", "trial", "demo", "backup", "restore", *
 _REMOVED: Final = {
     ("up", "--strict-contracts"): "contracts are always strict",
     ("config", "--strict-contracts"): "contracts are always strict",
+    ("classes", "--ts_schemas"): "--ts_out always writes the schemas",
+    ("classes", "--ts-schemas"): "--ts_out always writes the schemas",
     ("mirror", "--by-value"): "a mirror always has numbers and UTC times",
     ("mirror", "--numeric-decimals"): "a mirror always has numbers",
 }

@@ -42,6 +42,8 @@ def test_key_or_system_may_have_the_name_of_a_setting(file, text):
         ("config show", "", {"CRDTMESH_STRICT_CONTRACTS": "true"}),
         ("config show --strict-contracts", "", {}),
         ("up --strict-contracts", "", {}),
+        ("classes protos --ts_out=src/pb --ts_schemas", "", {}),
+        ("classes protos --ts-out=src/pb --ts-schemas", "", {}),
         ("mirror shop/ shop.sqlite --by-value", "", {}),
         ("mirror shop/ shop.sqlite --numeric-decimals", "", {}),
     ],
