@@ -120,9 +120,10 @@ async def leave(
 
 
 def _offer_runs(removals: Removals) -> None:
-    """Lets a remaining node fold this node's counter totals. A peer must have all events of this node."""
+    """Lets the others fold this node's counter totals, and end its parting. A peer must have all its events."""
     replica, node = removals.engine.replica, removals.voters.node
     replica.succession.leave()
+    removals.engine.runtime.finished_tasks.absences.leave()
     if not removals.voters.systems_of(node):  # a non-voter counts as a member for as long as it has an announcement
         with contextlib.suppress(ReplicationError):
             replica.update(entry_key(node), [Operation("clear")], ticket=None, wall_ms=wall_clock_ms())

@@ -136,7 +136,7 @@ def _maybe(rng: random.Random, probability: float, value: float) -> float:
 
 def _path(rng: random.Random) -> PathShape:
     delay_ns_max = int(rng.choice((2, 10, 50, 200, 500)) * MILLISECOND_NS)
-    return PathShape(
+    shape = PathShape(
         delay_ns_min=delay_ns_max // 4,
         delay_ns_max=delay_ns_max,
         tail=_maybe(rng, 0.5, rng.uniform(0.001, 0.03)),
@@ -147,6 +147,7 @@ def _path(rng: random.Random) -> PathShape:
         corruption=_maybe(rng, 0.4, rng.uniform(0.0, 0.01)),
         bytes_per_s=int(_maybe(rng, NARROW_LINES, rng.choice((20_000, 100_000, 1_000_000)))),
     )
+    return replace(shape, is_shared=shape.bytes_per_s == 100_000)
 
 
 def _disk(rng: random.Random) -> DiskShape:

@@ -35,7 +35,7 @@ class Hostile:
 
     def passed(self, name: str, peer: str, channel: Channel, payload: bytes, receive: Receive) -> None:
         """Called after a node received a message. May inject further messages."""
-        if self._are_faults_stopped or channel not in (Channel.REPLICATION, Channel.REPAIR):
+        if self._are_faults_stopped or channel not in (Channel.REPLICATION, Channel.REPAIR, Channel.BULK):
             return
         rng, plan = self._rng, self._plan
         old = self._old.setdefault(name, deque(maxlen=REMEMBERED))

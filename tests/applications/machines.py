@@ -5,6 +5,7 @@
 
 import asyncio
 import contextlib
+import copy
 import dataclasses
 import random
 from collections import Counter
@@ -12,17 +13,22 @@ from collections.abc import Collection, Iterator
 from unittest import mock
 
 from crdtmesh.crdts import Operation
+from crdtmesh.links.tcp import Connection
 from crdtmesh.node.data.backups import OWN_ROWS
 from crdtmesh.node.node import Node
+from crdtmesh.persistence.node_files import COPIED_RUNS, RUNS
 from crdtmesh.replication.levels import MESH_SYSTEM
 from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.state.stability import prefixes
 from crdtmesh.sdk import CallError
 from crdtmesh.testing.cluster import deployment, runs, settling
 from crdtmesh.testing.cluster.world.shapes import DiskShape, PathShape
 from crdtmesh.testing.cluster.world.storage import SimulatedDisk
+from crdtmesh.testing.cluster.world.tcp import SimulatedTransport
 
 _BYTES_PER_S = 1_000_000
 _ENTRY_BYTES = 50_000
+_PACKET_BYTES = 4_096
 
 
 class Machines(deployment.Deployment):
@@ -52,13 +58,28 @@ class Machines(deployment.Deployment):
 
     def restore(self, name: str, **settings) -> None:
         """Starts a stopped node with only these settings on a backup of its disk."""
-        state = self._simulation.machines[name].disk.image.state
-        for key, rewrite in OWN_ROWS.items():
-            if row := rewrite(state.pop(key), name):
-                state[key] = row
+        self._rewrite_own_rows(name)
         self.absent.discard(name)
         self._settings[name] = {"expected_nodes": 0, **settings}
         self.start(name)
+
+    def back_up(self, name: str):
+        """Returns a copy of a node's disk, for `put_back`."""
+        disk = self._simulation.machines[name].disk
+        return copy.deepcopy((disk.image, disk.files))
+
+    def put_back(self, name: str, backup) -> None:
+        """Does to the disk of a stopped node what `crdtmesh restore` does."""
+        disk = self._simulation.machines[name].disk
+        disk.image, files = copy.deepcopy(backup)
+        disk.files = {**files, COPIED_RUNS: files[RUNS]}
+        self._rewrite_own_rows(name)
+
+    def _rewrite_own_rows(self, name: str) -> None:
+        state = self._simulation.machines[name].disk.image.state
+        for key, rewrite in OWN_ROWS.items():
+            if key in state and (row := rewrite(state.pop(key), name)):
+                state[key] = row
 
     async def retire(self, name: str) -> None:
         """Stops a node, and keeps it off."""
@@ -108,6 +129,46 @@ class Machines(deployment.Deployment):
         simulation = self._simulation
         stream = simulation.streams.stream("new disk", name)
         simulation.machines[name].disk = SimulatedDisk(simulation.scheduler, stream, Counter(), DiskShape())
+
+    async def forget_events(self, *names: str) -> None:
+        """Trims the nodes' indexes, as an hour does, so that a node that has missed events needs shard transfers."""
+
+        async def trim(node: Node) -> None:
+            for shard in node.engine.replica._systems:
+                shard.trim(prefixes(shard.applied))
+
+        for name in names:
+            await self.at_node(name, trim)
+
+    @contextlib.contextmanager
+    def broken_link(self, name: str, *others: str) -> Iterator[None]:
+        """Separates a node from these others, and from nobody else."""
+        own, *peers = (self._simulation.machines[each].address for each in (name, *others))
+        paths = [path for peer in peers for path in ((own, peer), (peer, own))]
+        self._simulation.network.cut(paths)
+        yield
+        self._simulation.network.heal(paths)
+
+    @contextlib.contextmanager
+    def line(self, name: str, bytes_per_s: int) -> Iterator[None]:
+        """Puts all links of a node on one slow line. A large write arrives in pieces, or it would look like silence."""
+        network, address = self._simulation.network, self._simulation.machines[name].address
+        queued_ns, write = network.queued_ns, SimulatedTransport.write
+
+        def shared(source: str, destination: str, size: int, shape: PathShape) -> int:
+            if not shape.bytes_per_s or address not in (source, destination):
+                return queued_ns(source, destination, size, PathShape())
+            return queued_ns(address, "down" if destination == address else "up", size, shape)
+
+        def in_pieces(transport: SimulatedTransport, data: bytes) -> None:
+            size = _PACKET_BYTES if isinstance(transport.protocol, Connection) else len(data)
+            for start in range(0, len(data), size or 1):
+                write(transport, data[start : start + size])
+
+        with mock.patch.object(network, "queued_ns", shared), mock.patch.object(SimulatedTransport, "write", in_pieces):
+            self.limit_links(bytes_per_s)
+            yield
+        self.limit_links(0)
 
     def limit_links(self, bytes_per_s: int) -> None:
         self.shape_links(PathShape(bytes_per_s=bytes_per_s))

@@ -41,6 +41,9 @@ RETRIES = ("retry", "force")
 LONG_PARTITION_S = 750
 """Outlasts the deduplication window."""
 
+PARTINGS = ("broken link", "removal", "restore", "postponement")
+"""What a long partition may be combined with."""
+
 NAMINGS = ("replace", "cancel and replace")
 
 SENDINGS = ("in turn", "together", "twice")
@@ -175,12 +178,17 @@ class Operation:
 
     The kinds are "pause" of an actor, "restart" of a node, a rolling "release" of all hosts, an "absence" of the remote
     actors' host, and the `RETRIES`. A "partition" isolates a node for `duration_s`.
+
+    Attributes:
+        parting: one of `PARTINGS`. The node has lacked its link to one peer before, so that the third carried its work;
+            it is removed meanwhile; it later starts offline from a backup; or the others postpone its named calls.
     """
 
     kind: str
     at_s: float = 0
     target: str = ""
     duration_s: int = 15
+    parting: str = ""
 
 
 @dataclass(frozen=True)

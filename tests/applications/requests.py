@@ -9,6 +9,7 @@ from dataclasses import replace
 from tests.applications.program import (
     LONG_PARTITION_S,
     NAMINGS,
+    PARTINGS,
     Actor,
     Application,
     Call,
@@ -18,6 +19,9 @@ from tests.applications.program import (
     Work,
     Write,
 )
+
+POSTPONED = "p_named"
+"""The action of the named call that an operator postpones during a long partition."""
 
 
 def with_repeated_requests(application: Application, seed: int) -> Application:
@@ -43,8 +47,12 @@ def _with_long_partition(application: Application, partition: Operation, rng: ra
     front = Actor("p", rng.choice(["stateless", "concurrent", "set"]), is_template=rng.random() < 0.5)
     worker = Actor("q", "stateless")
     node = rng.choice(["n1", "n2"])  # work that waits for the remote host of n3 would keep time from being skipped
-    work = Work(Call("delayed", front.name, "p_task", requests("p", worker.name)), node=node)
-    long = replace(partition, target=node, at_s=rng.choice([0.9, 1.01, 1.9]), duration_s=LONG_PARTITION_S)
+    at_s, parting = rng.choice([0.9, 1.01, 1.9]), rng.choice(["", *PARTINGS])
+    steps = requests("p", worker.name)
+    if parting == "postponement":
+        steps += (Call("delayed", "z", POSTPONED, (Write(),), naming="replace"),)
+    work = Work(Call("delayed", front.name, "p_task", steps), node=node)
+    long = replace(partition, target=node, at_s=at_s, duration_s=LONG_PARTITION_S, parting=parting)
     return replace(
         application,
         actors=(*application.actors, front, worker),

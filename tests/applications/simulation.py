@@ -23,11 +23,12 @@ from crdtmesh.testing.system.kit import NotSettled
 from tests.applications.checker import Violation, success_is_kept, violations
 from tests.applications.driver import Driver
 from tests.applications.facts import SMALL_LIMIT
-from tests.applications.handlers import SYSTEM, address, system_of
+from tests.applications.handlers import NAMED_DELAY_S, SYSTEM, address, system_of
 from tests.applications.history import History, Period, Reading, Run
 from tests.applications.machines import Cluster, machines_of, without_machines
 from tests.applications.program import LEAVES_AT_S, RETURNS_AT_S, Absence, Actor, Application, Fault, Join, Operation
 from tests.applications.readers import Readers
+from tests.applications.requests import POSTPONED
 from tests.applications.shrinker import shrink
 from tests.applications.views import disagreements, view_of
 
@@ -39,6 +40,10 @@ _SLOW_BYTES_PER_S = 250_000
 
 # So much of a long fault is simulated in full. By then each side has run what it can.
 _FAULT_S_MAX = 40
+
+# A broken link is older than the margin of a parting. The records of a returned node have gone after the second time.
+_BROKEN_S = 70
+_RECORDS_END_S = 900
 
 # The time that is simulated in full after a repair. The cluster's own 30 s would be most of the cost of a seed.
 _CALM_NS = 4 * 10**9
@@ -96,7 +101,7 @@ def _patched(application: Application) -> Iterator[None]:
         stack.enter_context(mock.patch.object(simulation, "CALM_NS", _CALM_NS))
         if (join := application.join) is not None:
             stack.enter_context(without_machines(() if join.replaces else join.nodes))
-        elif application.absence is not None:
+        elif application.absence is not None or _parting_of(application):
             stack.enter_context(without_machines(()))
         if application.has_small_limits:
             stack.enter_context(
@@ -105,6 +110,10 @@ def _patched(application: Application) -> Iterator[None]:
             stack.enter_context(mock.patch.object(state_lineage, "OPERATION_IDS_PER_KEY_MAX", SMALL_LIMIT))
             stack.enter_context(mock.patch.object(waiting_routes, "WAITING_MAX", SMALL_LIMIT))
         yield
+
+
+def _parting_of(application: Application) -> Operation | None:
+    return next((each for each in application.operations if each.parting), None)
 
 
 class _RunningHost(NamedTuple):
@@ -135,7 +144,14 @@ class _ClusterDriver(Driver):
             await machines_of(cluster).fill(_TRANSFER_S)
         await self._start_hosts(set(self.nodes) - self._absent)
         await cluster.advance(0.5)  # until all nodes know the subscriptions
+        self._broken_link = contextlib.ExitStack()
+        if (partition := _parting_of(self.application)) and partition.parting == "broken link":
+            peer = "n2" if partition.target == "n1" else "n1"
+            self._broken_link.enter_context(machines_of(cluster).broken_link(partition.target, peer))
+            await machines_of(cluster).wait(_BROKEN_S)
         self.begin(cluster)
+        if partition and partition.parting == "broken link":
+            self._broken_link.enter_context(self._period(self.history.disruptions, "partition", partition.target))
         if join:
             await self.start(self._join(join))
         if absence := self.application.absence:
@@ -254,7 +270,7 @@ class _ClusterDriver(Driver):
             case "restart":
                 await self._disrupt(Fault("stop node", 3), operation.target, "")
             case "partition":
-                await self._disrupt(Fault("partition", operation.duration_s), operation.target, "")
+                await self._partition(operation)
             case "release":
                 for name in self._host_nodes:
                     with self._period(self.history.disruptions, "release", name):
@@ -267,6 +283,37 @@ class _ClusterDriver(Driver):
                 await self._start_host(_REMOTE)
             case "pause" | "retry" | "force":
                 await super().operate(operation)
+
+    async def _partition(self, partition: Operation) -> None:
+        node, cluster = partition.target, self.world
+        backup = machines_of(cluster).back_up(node) if partition.parting == "restore" else None
+        await self.start(self._change_meanwhile(partition))
+        await self._disrupt(Fault("partition", partition.duration_s), node, "")
+        if backup is None:
+            return
+        await cluster.advance(_RECORDS_END_S)
+        disruptions = self.history.disruptions
+        with self._period(disruptions, "crash node", node), self._period(disruptions, "partition", node):
+            cluster.crash(node)
+            machines_of(cluster).put_back(node, backup)
+            cluster.partition(node)
+            cluster.restart(node)
+            await machines_of(cluster).wait(_FAULT_S_MAX)
+            await self._recover()
+
+    async def _change_meanwhile(self, partition: Operation) -> None:
+        """Acts at the majority, once the isolated node has run its side and is off."""
+        if not partition.parting:
+            return
+        await asyncio.sleep(_FAULT_S_MAX + 10)
+        self._broken_link.close()
+        office = self.client(self.nodes[-1])
+        if partition.parting == "removal":
+            await self._insist(office.remove_member, partition.target)
+        for row in await office.kept_calls() if partition.parting == "postponement" else ():
+            if row.action == POSTPONED:
+                call_id = f"{row.action} {row.argument}"
+                await office.send(SYSTEM, row.actor, row.action, row.argument, delay=NAMED_DELAY_S, call_id=call_id)
 
     async def _join(self, join: Join) -> None:
         machines = machines_of(self.world)

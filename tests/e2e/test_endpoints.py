@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 
 from crdtmesh.edge.contracts.transcoding import OWN_PATHS
+from crdtmesh.sdk import Client, Forbidden
 from crdtmesh.trial.local_node import LocalNode
 from crdtmesh.wire.gen.spawn.actors import protocol_pb2
 from tests.e2e.cli import Ran, crdtmesh, eventually
@@ -242,6 +243,26 @@ async def test_plain_text_client_gets_no_response(guarded: Guarded) -> None:
     assert f"if the node uses TLS, connect to {guarded.endpoint}" in plain.err
     # gRPC would report each rejected connection on standard error, which is where the log goes.
     assert "ssl_transport" not in guarded.node.log_path.read_text()
+
+
+async def test_client_replaces_only_a_call_that_it_may_make(nodes: Nodes) -> None:
+    folder = nodes.folder / "identity" / "policies"
+    folder.mkdir(parents=True)
+    node = await nodes.start("a", "--identity-dir", str(folder.parent), actors=True)
+    assert await eventually(lambda: hosted([node]))
+    async with Client(node.grpc) as client:
+        for name, action in (("echo", "echo"), ("list", "add")):
+            await client.send("test", name, action, "old", delay=3_600, call_id=name)
+        await node.stop()
+        (folder / "one.policy").write_text("type: deny\nactions: echo\n")
+        await node.start()
+        assert await eventually(lambda: hosted([node]))
+
+        await client.send("test", "list", "add", "new", delay=3_600, call_id="list")
+        with pytest.raises(Forbidden):
+            await client.send("test", "list", "add", "new", delay=3_600, call_id="echo")
+
+        assert {("echo", "old"), ("add", "new")} == {(each.action, each.argument) for each in await client.kept_calls()}
 
 
 async def test_policies_limit_calls_and_are_read_again(nodes: Nodes) -> None:

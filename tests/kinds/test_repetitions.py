@@ -23,6 +23,7 @@ from crdtmesh.sdk import (
     follows,
     listens,
 )
+from tests.applications import machines
 from tests.kinds.repetitions import NEVER, ONCE, REFUSED, SAME_NODE, Caller, Cause, Target, markdown, verdict
 from tests.kinds.shop import retry_dead_letters, simulate, wait
 
@@ -222,6 +223,72 @@ def test_each_write_is_applied_as_often_as_its_cell_says(cause):
     cells = {str(path): verdict(*kinds, cause) for path, kinds in PATHS.items()}
     assert {} == {path: counts[path] for path, cell in cells.items() if not is_right(cell, counts[path])}
     assert 1 < counts["STATELESS-nested-STATELESS"], "the cause has repeated nothing"
+
+
+# The paths whose work a parted node requests again, and that must be applied once.
+REQUESTS = [path for path, kinds in PATHS.items() if kinds == (Caller.REQUESTED, Target.SINGLE)]
+
+
+async def request_and_part(cluster):
+    """Lets all nodes have the tasks, and then n1 run them on its own, as the others do."""
+    await asyncio.gather(*[start(cluster.client("n1"), path, 15) for path in REQUESTS])
+    await cluster.wait(3)
+    cluster.partition("n1")
+    await cluster.wait(40)
+    cluster.crash("n1")
+
+
+async def after_a_broken_link(cluster):
+    with cluster.broken_link("n1", "n3"):
+        await cluster.wait(70)
+        await request_and_part(cluster)
+    await cluster.advance("20m")
+
+
+async def through_a_third_node(cluster):
+    cluster.add("n4", votes=False)
+    await cluster.wait(10)
+    with cluster.broken_link("n1", "n2", "n3"):
+        await cluster.wait(70)
+        await request_and_part(cluster)
+    await cluster.advance("20m")
+
+
+async def as_a_removed_member(cluster):
+    await request_and_part(cluster)
+    await cluster.client("n2").remove_member("n1")
+    await cluster.advance("20m")
+
+
+async def from_a_backup(cluster):
+    await asyncio.gather(*[start(cluster.client("n1"), path, 15) for path in REQUESTS])
+    await cluster.wait(3)
+    backup = cluster.back_up("n1")
+    await cluster.wait(20)
+    await cluster.advance("20m")
+    cluster.crash("n1")
+    cluster.put_back("n1", backup)
+    cluster.partition("n1")
+    cluster.restart("n1")
+    await cluster.wait(25)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("part", [after_a_broken_link, through_a_third_node, as_a_removed_member, from_a_backup])
+def test_requested_work_is_applied_once_however_its_node_has_parted(part):
+    experiment = Experiment()
+
+    async def scenario(cluster):
+        await part(cluster)
+        await cluster.client("n2").send("shop", "SINGLE", "write", "later", delay=0)  # the actor drops its old ids
+        await cluster.wait(2)
+        await cluster.recover()
+        await cluster.wait(20)
+        return Counter(each.split()[0] for each in await cluster.client("n2").invoke("shop", "SINGLE", "writes"))
+
+    counts = machines.simulate(scenario, experiment.system, spare=1)
+
+    assert dict.fromkeys([*map(str, REQUESTS), "later"], 1) == counts
 
 
 def test_manual_has_every_cell():

@@ -52,6 +52,8 @@ def _show(status: NodeStatus) -> None:
         echo(_majority(status.majority))
     if status.standing.name:
         echo(_standing(status.standing))
+    if status.standing.parted:
+        echo(f"keeping records of finished work for {', '.join(status.standing.parted)}")
     echo(f"{counted(status.hosts, 'host')}; {counted(status.calls, 'call')}, {status.calls_failed} of which failed")
     for warning in status.warnings:
         echo(f"warning: {warning}")

@@ -99,19 +99,20 @@ class Queues:
         """
         poll = Poll.WITHHOLD if phase is Phase.WAITING else Poll.RUNNING
         if poll is Poll.WITHHOLD:
-            await self._poll(selector, poll)
+            await self._poll(selector, poll, is_for_drop=True)
             await asyncio.sleep(RECALL_S)
         for tasks in _batches(self._control.scan(selector)):
             if not tasks:
                 await asyncio.sleep(0)
                 continue
-            batch = await self._drop(self._select(tasks, phase, await self._running(selector, poll)))
+            running = await self._running(selector, poll, is_for_drop=True)
+            batch = await self._drop(self._select(tasks, phase, running))
             yield batch
             if batch.undecided == BATCH:
                 break
         if poll is Poll.WITHHOLD:
             await asyncio.sleep(RECALL_S)  # the removals are replicated separately, and must arrive first
-            await self._poll(selector, Poll.RELEASE)
+            await self._poll(selector, Poll.RELEASE, is_for_drop=True)
 
     async def drop_messages(self, names: set[str]) -> set[str]:
         """Drops the durable messages with these ids, wherever they are in a backlog. Returns the ids that it found."""
@@ -146,11 +147,12 @@ class Queues:
                 batch.others[phase] += 1
         return batch
 
-    async def _running(self, selector: Selector, poll: Poll) -> set[str]:
-        return {name for names in (await self._poll(selector, poll)).values() for name in names}
+    async def _running(self, selector: Selector, poll: Poll, *, is_for_drop: bool = False) -> set[str]:
+        responses = await self._poll(selector, poll, is_for_drop=is_for_drop)
+        return {name for names in responses.values() for name in names}
 
-    async def _poll(self, selector: Selector, poll: Poll) -> dict[str, list[str]]:
-        _, payload = done(await self._pending.request(self._control.poll, selector, poll))
+    async def _poll(self, selector: Selector, poll: Poll, *, is_for_drop: bool = False) -> dict[str, list[str]]:
+        _, payload = done(await self._pending.request(self._control.poll, selector, poll, is_for_drop))
         responses: Any = values.decode(payload)
         return dict(responses)
 

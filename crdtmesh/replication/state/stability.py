@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
 from crdtmesh.crdts.core.context import CausalContext
-from crdtmesh.crdts.core.dots import DOT_BITS
+from crdtmesh.crdts.core.dots import DOT_BITS, Dot
 from crdtmesh.replication.options import PEERS_MAX, ReplicationOptions
 from crdtmesh.replication.state.shard import Shard
 
@@ -81,6 +81,11 @@ class Trimmer:
         """Returns True if a linked peer has reported applying any of these events."""
         reports = self._reports.get((shard.system, shard.number), {})
         return any(self._seen.get(peer) and not events.isdisjoint(applied) for peer, applied in reports.items())
+
+    def is_at(self, peer: str, shard: Shard, dots: Iterable[Dot]) -> bool:
+        """Returns True if a peer has reported applying all of these events."""
+        applied = self._reports.get((shard.system, shard.number), {}).get(peer)
+        return applied is not None and all(dot in applied for dot in dots)
 
     def floor(self, shard: Shard) -> CausalContext:
         """Returns the events that may be dropped from a shard's index, because all members have applied them.

@@ -85,3 +85,12 @@ class Restarts:
         if not (is_declared and activation.is_provisional) or self._instances.exists(activation):
             return False
         return activation.key is not None or not self._instances.has_registered_timers(definition.address)
+
+    def meets_deletion(self, activation: Activation, turn: Turn) -> bool:
+        """Whether stored work must be retried later, because a client has removed the state, and not yet the rest.
+
+        The deletion drops the instance's messages. A durable call creates the instance again afterwards.
+        """
+        if turn.origin is not Origin.TASK or not self._instances.is_being_deleted(activation.definition.address):
+            return False
+        return not self._instances.has_stored_state(activation)

@@ -195,12 +195,14 @@ class StandingStatus:
         sources: the peers that have yet to list or to send what the node has missed.
         missing_events: the most replication events that it lacks of one source.
         lacks_directory: whether they may concern instances, subscriptions, timers, pauses or jobs.
+        parted: the members that may have copies of finished work, whose records are kept until they have caught up.
     """
 
     name: str = ""
     sources: tuple[str, ...] = ()
     missing_events: int = 0
     lacks_directory: bool = False
+    parted: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -3,6 +3,9 @@
 import enum
 from typing import Final, NamedTuple
 
+PATIENCE_NS: Final = 60_000_000_000
+"""For how long in total a node waits for peers that it hears, but that are late, as on a slow or flapping line."""
+
 
 class Standing(enum.Enum):
     """How good this node's copy is. The values are public."""

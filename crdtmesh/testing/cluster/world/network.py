@@ -127,7 +127,7 @@ class Network:
         now_ns = self._scheduler.now_ns
         if not shape.bytes_per_s:
             return now_ns
-        path = (source, destination)
+        path = ("" if shape.is_shared else source, destination)
         start_ns = max(now_ns, self._busy_until_ns.get(path, 0))
         if start_ns > now_ns:
             self.counts["capacity_queued"] += 1

@@ -19,6 +19,7 @@ class PathShape:
         reordering: probability that it is held back for up to ten times the longest delay.
         corruption: probability that one of its bits is flipped.
         bytes_per_s: the path's bandwidth; 0 for unlimited.
+        is_shared: all paths to one node share that bandwidth, as behind one line.
     """
 
     delay_ns_min: int = MILLISECOND_NS // 2
@@ -30,6 +31,7 @@ class PathShape:
     reordering: float = 0.0
     corruption: float = 0.0
     bytes_per_s: int = 0
+    is_shared: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

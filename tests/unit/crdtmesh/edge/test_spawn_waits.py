@@ -14,7 +14,7 @@ from crdtmesh.edge.spawn_api import SpawnApi
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import Kind
 from crdtmesh.runtime.errors import SpawnRefused
-from crdtmesh.runtime.messaging.publishing import CONFIRM_MS
+from crdtmesh.runtime.routing.peer_requests import SILENT_MS
 from crdtmesh.wire.gen.spawn.actors import actor_pb2, protocol_pb2
 from tests.unit.crdtmesh.runtime.durable.messages.test_consumer_groups import consume, send
 from tests.unit.crdtmesh.runtime.durable.messages.test_publishing import pair
@@ -95,14 +95,15 @@ async def test_message_published_at_another_node_right_after_a_spawn_reaches_the
     run(3_000, a, b)
     began_ns = a.now_ns
     await spawn_bills(NodeEngine(a, b), "bills-1", "bills-2")
-    assert a.now_ns - began_ns < CONFIRM_MS * 1_000_000
+    assert a.now_ns - began_ns < SILENT_MS * 1_000_000
     b.reply(send(b, 1))
     assert [[("echo", 1), ("echo", 1)]] == consume([host], lambda: run(100, a, b))
 
 
-async def test_spawn_waits_for_a_peer_that_lacks_the_subscription_for_two_seconds_at_most() -> None:
+async def test_spawn_waits_for_a_silent_peer_for_two_seconds_at_most() -> None:
     a, _ = pair()
     a.connect(listening(kind=Kind.UNNAMED))
+    a.runtime.standing.peer_silent("b", is_silent=True)
     began_ns = a.now_ns
     await spawn_bills(NodeEngine(a), "bills-1")
     assert 2_000 <= (a.now_ns - began_ns) // 1_000_000 <= 2_200

@@ -142,16 +142,18 @@ class StatusResponse(_message.Message):
     def __init__(self, name: _Optional[str] = ..., cluster: _Optional[str] = ..., version: _Optional[str] = ..., start_id: _Optional[str] = ..., uptime_s: _Optional[float] = ..., state: _Optional[str] = ..., listeners: _Optional[_Iterable[str]] = ..., peers: _Optional[_Iterable[_Union[PeerStatus, _Mapping]]] = ..., systems: _Optional[_Iterable[_Union[SystemStatus, _Mapping]]] = ..., hosts: _Optional[int] = ..., calls: _Optional[int] = ..., calls_failed: _Optional[int] = ..., warnings: _Optional[_Iterable[str]] = ..., counters: _Optional[_Mapping[str, int]] = ..., security: _Optional[_Union[SecurityStatus, _Mapping]] = ..., lags: _Optional[_Iterable[_Union[PeerLag, _Mapping]]] = ..., majority: _Optional[_Union[MajorityStatus, _Mapping]] = ..., compiled: _Optional[bool] = ..., storage: _Optional[_Union[StorageStatus, _Mapping]] = ..., work: _Optional[_Iterable[_Union[WorkStatus, _Mapping]]] = ..., consumer_lags: _Optional[_Iterable[_Union[SourceLag, _Mapping]]] = ..., projection_lags: _Optional[_Iterable[_Union[SourceLag, _Mapping]]] = ..., remotes: _Optional[_Iterable[_Union[RemoteStatus, _Mapping]]] = ..., hints: _Optional[_Iterable[str]] = ..., pauses: _Optional[_Iterable[_Union[PauseStatus, _Mapping]]] = ..., knows_rates: _Optional[bool] = ..., knows_init_effects: _Optional[bool] = ..., local_hosts: _Optional[int] = ..., awaited_members: _Optional[_Mapping[str, str]] = ..., standing: _Optional[_Union[StandingStatus, _Mapping]] = ...) -> None: ...
 
 class StandingStatus(_message.Message):
-    __slots__ = ("name", "sources", "missing_events", "lacks_directory")
+    __slots__ = ("name", "sources", "missing_events", "lacks_directory", "parted")
     NAME_FIELD_NUMBER: _ClassVar[int]
     SOURCES_FIELD_NUMBER: _ClassVar[int]
     MISSING_EVENTS_FIELD_NUMBER: _ClassVar[int]
     LACKS_DIRECTORY_FIELD_NUMBER: _ClassVar[int]
+    PARTED_FIELD_NUMBER: _ClassVar[int]
     name: str
     sources: _containers.RepeatedScalarFieldContainer[str]
     missing_events: int
     lacks_directory: bool
-    def __init__(self, name: _Optional[str] = ..., sources: _Optional[_Iterable[str]] = ..., missing_events: _Optional[int] = ..., lacks_directory: _Optional[bool] = ...) -> None: ...
+    parted: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, name: _Optional[str] = ..., sources: _Optional[_Iterable[str]] = ..., missing_events: _Optional[int] = ..., lacks_directory: _Optional[bool] = ..., parted: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class PauseStatus(_message.Message):
     __slots__ = ("system", "actor", "action", "since_ms", "parent")
