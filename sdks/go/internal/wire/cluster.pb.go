@@ -605,8 +605,10 @@ type StandingStatus struct {
 	MissingEvents uint64 `protobuf:"varint,3,opt,name=missing_events,json=missingEvents,proto3" json:"missing_events,omitempty"`
 	// Whether they may concern instances, subscriptions, timers, pauses or jobs.
 	LacksDirectory bool `protobuf:"varint,4,opt,name=lacks_directory,json=lacksDirectory,proto3" json:"lacks_directory,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The members that may have copies of finished work, whose records are kept until these members have caught up.
+	Parted        []string `protobuf:"bytes,5,rep,name=parted,proto3" json:"parted,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StandingStatus) Reset() {
@@ -665,6 +667,13 @@ func (x *StandingStatus) GetLacksDirectory() bool {
 		return x.LacksDirectory
 	}
 	return false
+}
+
+func (x *StandingStatus) GetParted() []string {
+	if x != nil {
+		return x.Parted
+	}
+	return nil
 }
 
 // Queued work that an operator has paused.
@@ -2755,12 +2764,13 @@ const file_crdtmesh_v1_cluster_proto_rawDesc = "" +
 	"\x13AwaitedMembersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x0e\n" +
-	"\f_local_hosts\"\x8e\x01\n" +
+	"\f_local_hosts\"\xa6\x01\n" +
 	"\x0eStandingStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\asources\x18\x02 \x03(\tR\asources\x12%\n" +
 	"\x0emissing_events\x18\x03 \x01(\x04R\rmissingEvents\x12'\n" +
-	"\x0flacks_directory\x18\x04 \x01(\bR\x0elacksDirectory\"\x86\x01\n" +
+	"\x0flacks_directory\x18\x04 \x01(\bR\x0elacksDirectory\x12\x16\n" +
+	"\x06parted\x18\x05 \x03(\tR\x06parted\"\x86\x01\n" +
 	"\vPauseStatus\x12\x16\n" +
 	"\x06system\x18\x01 \x01(\tR\x06system\x12\x14\n" +
 	"\x05actor\x18\x02 \x01(\tR\x05actor\x12\x16\n" +
