@@ -14,6 +14,9 @@ RESULT_STORED: Final = "result-stored"
 RESULT_MISSING: Final = "result-missing"
 """The reply is empty, because this node does not have the result of the first attempt."""
 
+MISSING_RESULT: Final = f"{RESULT_MISSING}:"
+"""Within the Python SDK, the type URL of such an empty reply."""
+
 
 def mark_repeat(repeat: str, type_url: str) -> str:
     """Returns a type URL that also says `RESULT_STORED` or `RESULT_MISSING`."""

@@ -18,7 +18,7 @@ from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final
 
-from crdtmesh.common.nested_calls import RESULT_BYTES_MAX
+from crdtmesh.common.repeats import MISSING_RESULT
 from crdtmesh.observability import tracing
 from crdtmesh.sdk.errors import (
     CallError,
@@ -31,7 +31,6 @@ from crdtmesh.sdk.errors import (
     error_for,
 )
 from crdtmesh.sdk.transport.connect_failures import ClientUnusable
-from crdtmesh.sdk.transport.node_warnings import warn_once
 from crdtmesh.sdk.transport.refs import ActorRef
 from crdtmesh.wire.columns import BATCH_ITEMS_MAX, NameBinder, fitting
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2 as pb
@@ -55,11 +54,6 @@ stream with all calls on it.
 
 NOTICE_ID: Final = 2**64 - 1
 """An id that no call has. A failure with this id asks the client to move to another node."""
-
-_RESULT_MISSING: Final = (
-    "a retry returned None, because an earlier attempt was applied and its result is not stored "
-    f"(the limit is {RESULT_BYTES_MAX} bytes); read it with another call"
-)
 
 
 class PendingCall:
@@ -234,11 +228,9 @@ class Calls:
         """
         for binding in batch.bindings:
             self._reply_urls[binding.handle] = binding.type_url
-        for number in batch.missing_results:
-            if (repeat := self._sent.get(number)) is not None:
-                warn_once(f"{repeat.action} of system {repeat.actor.system}: {_RESULT_MISSING}")
         if batch.templates:
             self._name_templates(batch.templates)
+        self._deliver_missing(batch.missing_results)
         count = len(batch.id)
         type_urls: Sequence[int] = batch.type_url or [0] * count
         contents: Sequence[bytes] = batch.payload or [b""] * count
@@ -271,6 +263,14 @@ class Calls:
         for number, template in templates.items():
             if (call := self._sent.get(number)) is not None:
                 tracing.name_template(call.metadata, call.actor, call.action, template)
+
+    def _deliver_missing(self, numbers: Sequence[int]) -> None:
+        for number in numbers:
+            call = self._sent.pop(number, None)
+            if call is not None:
+                self._admit_waiter()
+                if not call.future.done():
+                    call.future.set_result((MISSING_RESULT, b""))
 
     def _deliver(self, replies: list[tuple[int, int, bytes]]) -> None:
         for number, type_url, payload in replies:

@@ -29,7 +29,6 @@ from crdtmesh.sdk.transport.cancellation import kept_cancellation
 from crdtmesh.sdk.transport.connect_failures import is_final
 from crdtmesh.sdk.transport.connection import Backoff
 from crdtmesh.sdk.transport.node_stream import NodeStream
-from crdtmesh.sdk.transport.node_warnings import warn_once
 from crdtmesh.sdk.transport.times import deadline_in
 from crdtmesh.sdk.transport.unary import call_error
 from crdtmesh.wire.gen.crdtmesh.v1 import state_pb2_grpc
@@ -146,8 +145,6 @@ class Resumed:
                 self._backoff.reset()
                 self._failure = None
                 self._failing_since.clear()
-                if warning := getattr(message, "warning", ""):  # only the messages of a state's watch have one
-                    warn_once(warning)
                 return message
 
     def close(self) -> None:

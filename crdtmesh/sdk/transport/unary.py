@@ -28,7 +28,6 @@ from crdtmesh.sdk.transport.connection import SENT_BYTES_MAX, close_channel, ope
 from crdtmesh.sdk.transport.grpc_timeouts import grpc_timeout
 from crdtmesh.sdk.transport.messages import message_of
 from crdtmesh.sdk.transport.multiplex import UnaryStream, as_parts, not_sent, whole
-from crdtmesh.sdk.transport.node_warnings import warn_once
 from crdtmesh.wire.gen.crdtmesh.v1 import (
     actors_pb2,
     actors_pb2_grpc,
@@ -214,8 +213,6 @@ def require_success(response: Any, trailers: Mapping[str, Any]) -> None:
     """Raises if the trailing metadata reports an error. Spawn's methods report errors with the gRPC status OK."""
     if _CODE in trailers:
         raise _failure(trailers, response.status.message)
-    if "crdtmesh-warning" in trailers:
-        warn_once(str(trailers["crdtmesh-warning"]))
 
 
 def _failure(trailers: Mapping[str, Any], message: str) -> CallError:
