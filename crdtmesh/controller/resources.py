@@ -197,7 +197,7 @@ def read_system(resource: Json) -> ActorSystem:
     if kind == "native" and "ssl_ca" in store:
         ignored.append(f"{store.path}.ssl_ca (a native store has no connection)")
     if kind != "native" and store.flag("ssl_verify") and not store.flag("ssl"):
-        ignored.append(f"{store.path}.ssl_verify (without ssl: true, the database's certificate is not verified)")
+        raise Rejected(f"{store.path}.ssl_verify: verifying the database's certificate needs ssl: true")
     return ActorSystem(
         name=name,
         store=kind,

@@ -98,13 +98,7 @@ class SqliteStore(ThreadedStore):
     """A `Store` in one SQLite file; see `ThreadedStore`."""
 
     def __init__(self, options: SqliteOptions, completion: Completion) -> None:
-        self._sqlite = _SqliteBackend(options)
-        super().__init__(self._sqlite, completion, options.keys, awaits_disk=options.awaits_disk)
-
-    @property
-    def is_exclusive(self) -> bool:
-        """After `open`, whether the directory lock keeps other processes out; see `DirectoryLock`."""
-        return self._sqlite.is_exclusive
+        super().__init__(_SqliteBackend(options), completion, options.keys, awaits_disk=options.awaits_disk)
 
 
 class SqliteSnapshot:
@@ -134,7 +128,6 @@ class _SqliteBackend:
         self._options = options
         self._path = options.directory / DATABASE_NAME
         self._lock: DirectoryLock | None = None
-        self.is_exclusive = False
         self._opened: sqlite3.Connection | None = None
         # Device and inode of each open file, and when to check next that its path still refers to it.
         self._files: dict[Path, tuple[int, int] | None] = {}
@@ -150,7 +143,6 @@ class _SqliteBackend:
         options = self._options
         options.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         self._lock = lock(options.directory, patience_s=PATIENCE_S)
-        self.is_exclusive = self._lock.is_exclusive
         try:
             if self._path.exists():
                 meta = read_meta(self._path, is_locked=True)

@@ -123,7 +123,9 @@ async def test_spawns_variables_name_a_ca_and_a_node_warns_if_it_cannot_verify(d
     given = {"TYPE": url.kind.removesuffix("ql"), "HOST": "localhost", "PORT": str(url.port), "NAME": url.database}
     given |= {"USERNAME": url.user, "SECRET": PASSWORD, "SSL_VERIFY": "true"}
     variables = {f"PROXY_DATABASE_{name}": value for name, value in given.items()}
-    unverified = await nodes.start("a", **variables)
+    with pytest.raises(StartError, match="certificate"):
+        await nodes.start("a", **variables)
+    unverified = await nodes.start("a", **variables, PROXY_DATABASE_SSL="false")
     assert any("SSL_VERIFY is ignored" in warning for warning in (await status(unverified)).warnings)
     assert 0 == await unverified.stop()
 
@@ -147,9 +149,11 @@ async def test_node_moves_between_all_stores_with_the_rights_of_its_earlier_runs
         await node.stop()
         return found
 
+    await sell()
     node.arguments = ("--discovery", "none", *store_flags(postgresql))
-    [warning] = (await sell())[1].warnings
-    for command in warning.partition("its variables: ")[2].split(" && "):
+    with pytest.raises(StartError, match="already holds a SQLite store") as refused:
+        await node.start()
+    for command in str(refused.value).rpartition("of this node: ")[2].splitlines()[0].split(" && "):
         words = [tmp_path / word if word == "move.backup" else word for word in shlex.split(command)[1:]]
         (tmp_path / "password").write_text(f"{PASSWORD}\r\n")
         await run(*words, "--store-password-file", tmp_path / "password")

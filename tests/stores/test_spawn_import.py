@@ -7,7 +7,7 @@ import pytest
 from google.protobuf.wrappers_pb2 import Int64Value
 
 from crdtmesh.persistence.sql.spawn_table import PAGE_ROWS
-from crdtmesh.sdk import Client, Host, System, action
+from crdtmesh.sdk import Client, Host, NoHost, Operation, System, action
 from tests.e2e.cli import crdtmesh, eventually
 from tests.stores.nodes import store_flags
 from tests.stores.spawn_rows import INT64, KEY_TEXT, Row, create_snapshots, encrypted
@@ -102,6 +102,23 @@ async def test_actors_continue_from_their_states_and_a_repeat_only_spawns(databa
             assert expected == await client.invoke("shop", name, "add", 0)
         assert "gold ✓" == await client.invoke("shop", "zoë", "tier")
     assert table == database.sql("SELECT * FROM snapshots ORDER BY id")
+
+
+@pytest.mark.parametrize(("remedy", "expected"), [("import", 1_000), ("flag", 50)])
+async def test_actors_do_not_begin_empty_before_the_import(database, nodes, start_host, remedy, expected):
+    create_snapshots(database.url, [Row("bank", cents(950))])
+    node = await nodes.start("a", *store_flags(database.url))
+    async with Client(node.grpc) as client:
+        await start_host(node, client)
+        with pytest.raises(NoHost, match="crdtmesh import spawn"):
+            await client.invoke("shop", "bank", "add", 50)
+
+        if remedy == "import":  # the host is still connected
+            ran = await run_import(database, node)
+            assert 0 == ran.code, ran
+        else:
+            await client.state.update("spawn-import", "done", "EWFlag", Operation("enable", ()))
+        assert expected == await client.invoke("shop", "bank", "add", 50)
 
 
 async def test_each_bad_row_is_named_and_the_other_rows_are_imported(database, nodes, start_host):

@@ -7,11 +7,14 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from crdtmesh.common.database_urls import DatabaseUrl
+from crdtmesh.errors import StartError
 from crdtmesh.persistence.base import LogRecord, StateRecord
 from crdtmesh.persistence.errors import StoreUnreachable
 from crdtmesh.persistence.sql.connection import atomically
 from crdtmesh.persistence.sql.drivers import connect
 from crdtmesh.trial.local_node import free_ports
+from tests.e2e.watch import status
+from tests.stores.nodes import store_flags
 from tests.stores.servers import Mariadb, Postgresql, program
 from tests.stores.stand import PATIENT, Stand, wait_until
 from tests.stores.topologies import PgBouncer, Standby, VanishingLine, with_hosts
@@ -129,6 +132,21 @@ def test_binary_log_that_is_not_synced_at_each_commit_is_unsafe(logging_mariadb)
         for flushes, syncs, expected in ((1, 0, "sync_binlog = 0"), (1, 9, "sync_binlog = 9"), (3, 0, ""), (1, 1, "")):
             logging_mariadb.sql(f"SET GLOBAL innodb_flush_log_at_trx_commit = {flushes}, GLOBAL sync_binlog = {syncs}")
             assert expected == connection.unsafe_setting()
+
+
+async def test_unsynced_binary_log_refuses_only_the_first_store_of_a_cluster(logging_mariadb, nodes):
+    flags = store_flags(logging_mariadb.new_database())
+    logging_mariadb.sql("SET GLOBAL innodb_flush_log_at_trx_commit = 1, GLOBAL sync_binlog = 0")
+    for _ in range(2):  # a refusal leaves no store behind
+        with pytest.raises(StartError, match="set sync_binlog = 1"):
+            await nodes.start("a", *flags)
+
+    logging_mariadb.sql("SET GLOBAL sync_binlog = 1")
+    first = await nodes.start("a", *flags)
+    logging_mariadb.sql("SET GLOBAL sync_binlog = 0")
+    added = await nodes.start("b", *flags, join=[first])
+
+    assert any("sync_binlog = 0" in warning for warning in (await status(added)).warnings)
 
 
 @pytest.mark.parametrize("options", ["sslmode=prefer", "sslrootcert={0.certificate}", "unix_socket={0.folder}/socket"])

@@ -101,14 +101,17 @@ def test_spawns_variables_name_the_ca_of_the_database(verifies, mode):
     assert {"sslmode": mode, "sslrootcert": "/etc/my db/ca&1.pem"} == url.options
 
 
-def test_ca_without_tls_is_refused_but_verification_without_tls_is_only_ignored():
+def test_ca_without_tls_is_refused():
     with pytest.raises(ConfigError, match="PROXY_DATABASE_SSL_CA: a CA needs PROXY_DATABASE_SSL=true"):
         load(environment={**SPAWN, "PROXY_DATABASE_SSL_CA": "/ca.pem"})
 
-    verifying = {**SPAWN, "PROXY_DATABASE_SSL_VERIFY": "true"}
-    assert {} == load(environment=verifying).database.options
-    assert ignores_ssl_verify(verifying)
-    assert not ignores_ssl_verify({**verifying, "PROXY_DATABASE_SSL": "true"})
+
+@pytest.mark.parametrize(("ssl", "mode"), [("", "verify-full"), ("true", "verify-full"), ("false", "prefer")])
+def test_verification_implies_tls_unless_that_is_turned_off(ssl, mode):
+    variables = {**SPAWN, "PROXY_DATABASE_SSL_VERIFY": "true", "PROXY_DATABASE_SSL": ssl}
+
+    assert {"sslmode": mode} == load(environment=variables).database.options
+    assert (ssl == "false") == ignores_ssl_verify(variables)
 
 
 def test_node_with_a_given_name_does_not_claim_a_store():

@@ -169,7 +169,6 @@ def test_unusable_ca_of_a_database_is_rejected(store: dict, text: str) -> None:
         read_system(resource("ActorSystem", "shops", {"statestore": DATABASE | store}))
 
 
-def test_verification_without_tls_is_accepted_and_reported() -> None:
-    (note,) = read_system(resource("ActorSystem", "shops", {"statestore": DATABASE | {"ssl_verify": True}})).ignored
-
-    assert note.startswith("spec.statestore.ssl_verify (without ssl: true")
+def test_verification_without_tls_is_rejected() -> None:
+    with pytest.raises(Rejected, match=r"ssl_verify: .* needs ssl: true"):
+        read_system(resource("ActorSystem", "shops", {"statestore": DATABASE | {"ssl_verify": True}}))

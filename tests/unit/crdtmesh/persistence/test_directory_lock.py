@@ -1,5 +1,8 @@
+import errno
 import fcntl
 import os
+import subprocess
+import sys
 import threading
 from pathlib import Path
 
@@ -43,3 +46,27 @@ def test_brief_inspection_of_a_directory_does_not_prevent_a_start(tmp_path: Path
     done.start()
     lock(tmp_path, patience_s=PATIENCE_S).release()
     done.join()
+
+
+def no_locks(*_: object) -> None:
+    raise OSError(errno.ENOLCK, "No locks available")
+
+
+@pytest.mark.slow
+def test_file_system_without_flock_keeps_another_process_out(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(fcntl, "flock", no_locks)
+    program = "import fcntl, sys; file = open(sys.argv[1], 'w'); fcntl.lockf(file, fcntl.LOCK_EX); print(); input()"
+    command = [sys.executable, "-u", "-c", program, tmp_path / LOCK_NAME]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as other:
+        other.stdout.readline()
+        with pytest.raises(StoreInUse):
+            lock(tmp_path)
+        other.communicate(b"\n")
+    lock(tmp_path).release()
+
+
+def test_file_system_without_any_locks_is_not_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(fcntl, "flock", no_locks)
+    monkeypatch.setattr(fcntl, "lockf", no_locks)
+    lock(tmp_path).release()
+    assert (tmp_path / LOCK_NAME).exists()

@@ -1,9 +1,7 @@
 """A node's storage on SQLite: its keys, its small files, and the settings that it refuses."""
 
 import base64
-import errno
-import os
-import stat
+import platform
 import time
 
 import pytest
@@ -15,7 +13,6 @@ from crdtmesh.identity.keys import encode_keys, key_id
 from crdtmesh.node.cores import make_replica
 from crdtmesh.node.data.storage import NodeStorage
 from crdtmesh.node.data.store_access import DatabaseNote, storage_keys
-from crdtmesh.persistence import directory_lock
 from crdtmesh.persistence.node_files import NEW_DISK, RUNS
 
 KEY, OTHER = b"k" * 32, b"o" * 32
@@ -94,16 +91,51 @@ def test_node_of_a_database_does_not_start_empty_when_the_setting_is_forgotten(t
     assert NodeStorage(config_in(tmp_path, store="sqlite")).location.endswith("state.sqlite3")
 
 
-@pytest.mark.parametrize(("file_locks", "warnings"), [(True, 0), (False, 1)])
-async def test_node_starts_on_nfs_and_warns_if_files_cannot_be_locked(
-    tmp_path, monkeypatch, caplog, file_locks, warnings
-):
-    def lock_file(descriptor, *, wait):
-        if stat.S_ISDIR(os.fstat(descriptor).st_mode):
-            raise OSError(errno.EBADF, "Bad file descriptor")
-        if not file_locks:
-            raise OSError(errno.ENOLCK, "No locks available")
-
-    monkeypatch.setattr(directory_lock, "lock_file", lock_file)
+async def test_node_with_a_sqlite_store_refuses_a_database_and_names_both_remedies(tmp_path):
     (await opened(config_in(tmp_path))).close()
-    assert warnings == caplog.messages.count("storage.not_locked")
+
+    with pytest.raises(ConfigError, match=r'store = "sqlite".*crdtmesh backup .* && crdtmesh restore'):
+        NodeStorage(config_in(tmp_path, store=DATABASE))
+    (await opened(config_in(tmp_path, store="sqlite"))).close()
+
+
+@pytest.fixture
+def machine(tmp_path, monkeypatch):
+    """Returns the settings of a node in its default directory, on a machine with a given hostname."""
+    monkeypatch.setenv("XDG_DATA_HOME", str(tmp_path))
+
+    def config_on(hostname, **settings):
+        monkeypatch.setattr(platform, "node", lambda: hostname)
+        return NodeConfig(identity_dir=tmp_path / "identity", **settings)
+
+    return config_on
+
+
+@pytest.mark.parametrize("has_sqlite", [True, False])
+async def test_renamed_machine_does_not_begin_empty_before_or_after_the_remedy(machine, has_sqlite):
+    old = machine("laptop")
+    (await opened(old)).close()
+    if not has_sqlite:  # its store is in a database
+        (old.data_path / "state.sqlite3").unlink()
+
+    for _ in range(2):
+        with pytest.raises(ConfigError, match="--name laptop to continue"):
+            NodeStorage(machine("dhcp-17"))
+        (await opened(machine("dhcp-17", name="laptop"))).close()
+
+
+@pytest.mark.parametrize("case", ["old name was given", "new name is given", "moved aside", "running", "other cluster"])
+async def test_new_node_starts_beside_a_directory_that_is_not_its_past(machine, case):
+    settings = {"old name was given": {"name": "laptop"}, "other cluster": {"cluster": "lab"}}.get(case, {})
+    old = await opened(machine("laptop", **settings))
+    if case != "running":
+        old.close()
+    if case == "moved aside":
+        old.config.data_path.rename(old.config.data_path.with_name("laptop.broken"))
+
+    new = await opened(machine("till", **({"name": "till"} if case == "new name is given" else {})))
+    new.close()
+    if case == "running":
+        old.close()
+
+    assert "till" == new.config.data_path.name
