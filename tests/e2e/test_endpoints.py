@@ -8,14 +8,16 @@ from __future__ import annotations
 import asyncio
 import json
 import os
+import shutil
 import ssl
 import sys
+from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
 
 from crdtmesh.edge.contracts.transcoding import OWN_PATHS
-from crdtmesh.sdk import Client, Forbidden
+from crdtmesh.sdk import CallError, Client, Forbidden
 from crdtmesh.trial.local_node import LocalNode
 from crdtmesh.wire.gen.spawn.actors import protocol_pb2
 from tests.e2e.cli import Ran, crdtmesh, eventually
@@ -149,6 +151,72 @@ async def test_token_authenticates_and_its_role_authorizes(guarded: Guarded) -> 
         return 0 != (await guarded.client("status", token=tokens["reader"])).code
 
     assert await eventually(revoked)
+
+
+async def test_new_policy_closes_a_system_to_a_connected_client(
+    guarded: Guarded, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    token = (await guarded.admin("tokens", "issue", "till", "--role", "client")).json()["token"]
+    await guarded.start()
+    monkeypatch.setenv("CRDTMESH_AUTHORITY", str(guarded.folder / "authority.pem"))
+    monkeypatch.setenv("CRDTMESH_TOKEN", token)
+    async with Client(guarded.endpoint) as till:
+        for _ in range(12):  # the node now serves these requests on its fast path
+            await till.counter("office", "visits").increment(1)
+        closed, other = aiter(till.watch("office")), aiter(till.watch("shop"))
+        await asyncio.gather(anext(closed), anext(other))
+
+        (guarded.folder / "policies").mkdir()
+        (guarded.folder / "policies/till.policy").write_text("type: deny\ncallers: client/till\ntarget_systems: office")
+        with pytest.raises(CallError) as ended:
+            await asyncio.wait_for(drained(closed), 20)
+        assert "forbidden" == ended.value.code
+
+        for use in (
+            lambda: till.counter("office", "visits").increment(1),
+            lambda: till.counter("office", "visits").get(),
+            lambda: till.explain("office", "visits", "PNCounter"),
+            lambda: anext(aiter(till.state.list("office"))),
+            lambda: anext(aiter(till.watch("office"))),
+            lambda: anext(aiter(till.subscribe("office", "orders", name="packing"))),
+            lambda: till.lock("office", "stocktaking").__aenter__(),
+        ):
+            with pytest.raises(CallError, match="denies client/till the system 'office'"):
+                await use()
+        await till.counter("shop", "visits").increment(1)
+        assert await anext(other)
+        await other.aclose()
+
+
+async def drained(stream: AsyncIterator[object]) -> None:
+    async for _ in stream:
+        pass
+
+
+async def test_revoked_token_is_refused_by_a_node_with_another_identity_folder(guarded: Guarded) -> None:
+    token = (await guarded.admin("tokens", "issue", "till", "--role", "client")).json()["token"]
+    await guarded.start()
+    await guarded.admin("certs", "issue", "b")
+    first, folder = guarded.node, guarded.nodes.folder / "other-identity"
+    shutil.copytree(guarded.folder, folder)
+    flags = ("--identity-dir", str(folder), "--api-bind", "0.0.0.0")
+    guarded.node = await guarded.nodes.start("b", *flags, "--join", first.gossip)
+    assert 0 == (await guarded.client("status", token=token)).code
+
+    async def are_linked() -> bool:
+        async with Client(f"unix:{first.socket}") as client:
+            return [True, True] == [member.is_linked for member in await client.members()]
+
+    async def is_copied() -> bool:
+        return (folder / "revoked-tokens.json").exists()
+
+    assert await eventually(are_linked)
+    revoke = ("tokens", "revoke", "till", "--identity-dir", str(guarded.folder), "--cluster", guarded.nodes.cluster)
+    ran = await crdtmesh(*revoke, "--format", "json", endpoint=f"unix:{first.socket}")
+    assert {"revoked": "till", "absent": [], "older": []} == ran.json()
+
+    assert await eventually(is_copied)  # so that a restore of its store cannot undo the revocation
+    assert "forbidden" == (await guarded.client("status", token=token)).error()["code"]
 
 
 async def test_arguments_of_delayed_calls_are_for_operators(guarded: Guarded) -> None:

@@ -13,6 +13,7 @@ import pytest
 
 from crdtmesh.identity.tokens import read_tokens, write_tokens
 from crdtmesh.sdk import (
+    CallError,
     CallTimeout,
     Client,
     Forbidden,
@@ -183,14 +184,19 @@ async def test_dead_letters_are_selected_retried_and_dropped_in_bulk(company: Co
     assert "no such site" in (await crdtmesh("calls", "forget", "gone", endpoint=local(company.shop.started[0]))).err
 
 
-async def test_state_of_a_remote_system_causes_a_warning(client: Client, caplog: pytest.LogCaptureFixture) -> None:
-    for _ in range(12):  # also after the client has changed its transport
-        await client.state.get("office", "stock", "PNCounter")
-    await anext(aiter(client.watch("nowhere")))
+async def test_state_of_a_remote_system_is_refused_but_can_be_cleared(client: Client) -> None:
+    uses = (
+        lambda: client.state.get("office", "stock", "PNCounter"),
+        lambda: client.counter("office", "stock").increment(1),
+        lambda: anext(aiter(client.watch("nowhere"))),
+        lambda: client.lock("office", "stocktaking").__aenter__(),
+    )
+    for use in uses * 6:  # also after the client has changed its transport
+        with pytest.raises(CallError, match="is remote, so its state is not here"):
+            await use()
 
-    for system in ("office", "nowhere"):
-        assert 1 == caplog.text.count(f"system '{system}' is remote")
-        assert f"state of remote system '{system}'" in str((await client.status()).warnings)
+    assert [] == [entry async for entry in client.state.list("office")]
+    assert not await client.state.delete("office", "stock", "PNCounter")
 
 
 async def test_call_for_an_existing_instance_creates_none(client: Client) -> None:

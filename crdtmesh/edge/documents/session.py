@@ -105,7 +105,7 @@ class EditorSession:
             self.is_unauthenticated = False
             may_write = self._authorizer.admit(name, token)
             self._is_admitted = True
-            self._rights.enter_context(self._authorizer.lasting(self._revoke))
+            self._rights.enter_context(self._authorizer.lasting(self._revoke, name))
             participant = Participant(self._connection, key, may_write)
             document = await self._documents.join(name, participant)
         except NodeRevoked as refused:

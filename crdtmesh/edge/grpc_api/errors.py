@@ -23,8 +23,6 @@ INVALID_ARGUMENT_TRAILER: Final = ("crdtmesh-reason", "invalid_argument")
 """The name and value of the trailer which says that a call's own argument does not fit its action."""
 TOKEN_TRAILER: Final = "crdtmesh-token"  # noqa: S105 - a session token is not a secret
 """For a write with an unknown outcome: the session token with which a later read can wait for the write."""
-WARNING_TRAILER: Final = "crdtmesh-warning"
-"""A warning for the user about a request that has succeeded."""
 
 STATUS_SIZE_BYTES_MAX: Final = 4_096
 """The limit of an encoded status message: half of the header size that a client accepts."""

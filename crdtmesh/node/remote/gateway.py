@@ -105,8 +105,6 @@ class Gateway:
             if row.oldest_s >= BACKLOG_WARNING_S:
                 hours = int(row.oldest_s // 3_600)
                 yield Condition.REMOTE_BACKLOG_OLD.says(system=row.system, count=row.backlog, hours=hours)
-        for system in sorted(self._systems.with_local_state & self._systems.names):
-            yield Condition.REMOTE_STATE_IS_LOCAL.says(system=system)
         for system, files in self._files.items():
             for path, end_s in files.expiries_s().items():
                 if ends_soon(end_s, now_s=time.time()):

@@ -11,6 +11,7 @@ from aiohttp.test_utils import make_mocked_request
 from crdtmesh.edge.access import Access, Forbidden
 from crdtmesh.edge.documents.authorization import DocumentAuthorizer
 from crdtmesh.edge.documents.presence_exchange import Name
+from crdtmesh.edge.policies import Policies, Policy
 from crdtmesh.identity.tickets import Right, Ticket, sign_ticket
 from crdtmesh.identity.tokens import TokenEntry, hash_of
 from tests.unit.crdtmesh.edge.http_api.test_guard import LOOPBACK, Socket
@@ -25,10 +26,13 @@ def ticket(*rights: Right, key: str = "notes/letter", expires_s: int = 100) -> s
     return sign_ticket(Ticket((key,), frozenset(rights), expires_s, "local"), b"key")
 
 
-def admitted(shown: str = "", headers: dict[str, str] | None = None, *, query: str = "", **settings: Any) -> bool:
+def admitted(
+    shown: str = "", headers: dict[str, str] | None = None, *, query: str = "", remote: str = "", **settings: Any
+) -> bool:
     entries = [TokenEntry(name=role, role=role, hash=hash_of(role), expires_s=100) for role in ("reader", "client")]
     access = Access("home", tokens=lambda: {entry.hash: entry for entry in entries}, wall_s=lambda: 10.0, **settings)
     access.ticket_keys = lambda: (b"key",)
+    access.remote_state_refusal = lambda system: "it is remote" if system == remote else ""
     fields = {"Host": "127.0.0.1:9001", **(headers or {})}
     request = make_mocked_request("GET", f"/mesh/y/notes/letter{query}", fields, transport=Socket(LOOPBACK, LOOPBACK))
     return contextvars.copy_context().run(lambda: DocumentAuthorizer(access, request).admit(LETTER, shown))
@@ -81,3 +85,15 @@ def test_refusal_of_a_ticket_for_another_document_is_logged(caplog: pytest.LogCa
     with pytest.raises(Forbidden):
         admitted(ticket("write", key="notes/other"))
     assert ["access.refused"] == caplog.messages
+
+
+def test_document_of_a_remote_system_is_refused() -> None:
+    with pytest.raises(Forbidden, match="it is remote"):
+        admitted(remote="notes")
+
+
+def test_document_of_a_closed_system_is_refused() -> None:
+    policies = Policies([Policy.parse("p", "type: deny\ncallers: client/*\ntarget_systems: notes")])
+    with pytest.raises(Forbidden, match="denies client/client the system 'notes'"):
+        admitted("client", is_open=False, policies=policies)
+    assert not admitted("reader", is_open=False, policies=policies)

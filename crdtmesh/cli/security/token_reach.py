@@ -1,0 +1,65 @@
+"""Finds the members that a token's revocation does not reach at once."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections.abc import Iterable, Sequence
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from crdtmesh.config.sources import own_endpoint
+from crdtmesh.errors import MeshError
+
+if TYPE_CHECKING:
+    from crdtmesh.config.settings import NodeConfig
+    from crdtmesh.sdk.client.cluster import Member
+
+# The revocation is already stored, so a silent node must not delay the command for long.
+_TIMEOUT_S: Final = 2.0
+
+
+class Uninformed(NamedTuple):
+    """The sorted names of the members that may still accept a revoked token.
+
+    Attributes:
+        absent: they learn of the revocation when they return.
+        older: previous release: its nodes read only their own token file.
+    """
+
+    absent: list[str]
+    older: list[str]
+
+
+def uninformed_members(config: NodeConfig) -> Uninformed | None:
+    """Asks this machine's node. Returns None if it does not answer, or belongs to another cluster."""
+    try:
+        is_named = bool(os.environ.get("CRDTMESH_ENDPOINT"))
+        if not (is_named or os.path.exists(config.socket_path)):
+            return None
+        return asyncio.run(_ask(own_endpoint() if is_named else f"unix:{config.socket_path}", config.cluster))
+    except (MeshError, ValueError):
+        return None
+
+
+def uninformed_among(members: Sequence[Member], voters: Iterable[str]) -> Uninformed:
+    """Sorts out the members that are unreachable or older. Gossip forgets a voter that has been off for long."""
+    from crdtmesh.node.mesh_tag import TAG, decode
+    from crdtmesh.runtime.upgrade import MESH_VERSION
+
+    found = Uninformed(list(set(voters) - {member.name for member in members}), [])
+    for member in members:
+        tag = decode(member.tags.get(TAG, ""))
+        if tag is not None and tag.mesh_version < MESH_VERSION:
+            found.older.append(member.name)
+        elif not member.is_linked:
+            found.absent.append(member.name)
+    return Uninformed(sorted(found.absent), sorted(found.older))
+
+
+async def _ask(address: str, cluster: str) -> Uninformed | None:
+    os.environ.setdefault("GRPC_VERBOSITY", "NONE")
+    from crdtmesh.sdk.client.client import Client
+
+    async with Client(address, timeout=_TIMEOUT_S) as client:
+        status = await client.status()
+        return uninformed_among(await client.members(), status.majority.voters) if status.cluster == cluster else None
