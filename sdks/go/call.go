@@ -60,9 +60,9 @@ func termsOfCall(options []CallOption) terms {
 const operationMetadata = "crdtmesh.operation"
 
 // WithOperationID sets an idempotency key. A retry with the same id, at the same node and within ten minutes, is not
-// applied again and returns the first result. A result above 8 KiB is not stored, so the retry logs a warning and returns
-// the zero value. Use a pointer type with [Call] if you need to tell that apart from a real result. The id of another
-// action fails with "invalid_request".
+// applied again and returns the first result. A result above 8 KiB is not stored, so the retry fails with
+// "unreadable_answer". With the result type any or struct{}, it logs a warning and returns the zero value instead. The
+// id of another action fails with "invalid_request".
 func WithOperationID(id string) CallOption { return withIdentity(operationMetadata, id) }
 
 const existingMetadata = "crdtmesh.existing"
@@ -95,8 +95,23 @@ func Call[T any](ctx context.Context, actor Actor, action string, argument any, 
 	if reply.err != nil {
 		return result, reply.err
 	}
+	if reply.typeURL == resultMissing {
+		return result, missingResult(action, &result)
+	}
 	err = decodeResult(action, reply.typeURL, reply.payload, &result)
 	return result, err
+}
+
+// missingResult returns the error of a retry whose result is not stored. A caller that ignores the result gets none,
+// because it would retry until its id has expired, and then write twice.
+func missingResult(action string, result any) error {
+	const advice = "(the limit is 8192 bytes); read it with another call"
+	switch result.(type) {
+	case *any, *struct{}, *None:
+		warnOnce(action + ": a retry returned the zero value, because an earlier attempt was applied and its result is not stored " + advice)
+		return nil
+	}
+	return maybeApplied("unreadable_answer", "%s: an earlier attempt was applied, but its result was not stored %s", action, advice)
 }
 
 func decodeResult(action, typeURL string, payload []byte, result any) error {

@@ -194,8 +194,8 @@ var (
 	errDismissed = errors.New("the node has stepped aside")
 )
 
-const resultMissing = "a retry returned the zero value, because an earlier attempt was applied and its result is not " +
-	"stored (the limit is 8192 bytes); read it with another call"
+// resultMissing stands for the type URL of a retry's reply, if the result of the applied attempt is not stored.
+const resultMissing = "result-missing:"
 
 // isLeaving reports whether the node has asked the client to move, and there is another node.
 func (c *calls) isLeaving() bool { return c.dismissal != nil || c.refusedAt != 0 && c.hasOther }
@@ -206,9 +206,7 @@ func (c *calls) receive(batch *wire.ReplyBatch, types map[uint32]string) error {
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
 	for _, id := range batch.GetMissingResults() {
-		if asked := c.sent[id]; asked != nil {
-			warnOnce(fmt.Sprintf("%s of system %s: %s", asked.action, asked.actor.system, resultMissing))
-		}
+		c.end(id, answer{typeURL: resultMissing})
 	}
 	for i, id := range batch.GetId() {
 		found := answer{}

@@ -201,7 +201,6 @@ func unary[Q, A any](ctx context.Context, c *connection, method string, request 
 			return nil, failure
 		}
 	}
-	warnOnce(answer.Trailer().Get(warningTrailer))
 	return answer.Msg, nil
 }
 

@@ -93,7 +93,6 @@ func (e Entries) Watch(ctx context.Context) iter.Seq2[WatchEvent, error] {
 		}
 		err := follow(ctx, e.prefix.mesh, "crdtmesh.v1.State/Watch", request, func(message *wire.WatchStateResponse) bool {
 			request.ResumeToken = message.GetResumeToken()
-			warnOnce(message.GetWarning())
 			if message.GetSnapshotBegins() != 0 && !yield(WatchEvent{Kind: WatchSnapshot}, nil) {
 				return false
 			}

@@ -235,10 +235,8 @@ func (m *multiplex) fail(reason error) {
 }
 
 // answerError returns the error that the same status and trailers would cause in a separate gRPC call, or nil.
-// It logs the warning of a successful answer.
 func answerError(answer *wire.UnaryAnswer) error {
 	if answer.GetStatus() == 0 {
-		warnOnce(answer.GetTrailers()[warningTrailer])
 		return nil
 	}
 	status := connect.NewWireError(connect.Code(answer.GetStatus()), errors.New(answer.GetMessage()))

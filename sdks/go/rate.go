@@ -12,15 +12,15 @@ var rateFormat = regexp.MustCompile(`^ *[1-9][0-9]{0,8} */ *([1-9][0-9]{0,2})? *
 
 // Rate limits how often the jobs of an action start in the whole cluster, retries included: "5/s", "100/m", "1000/h",
 // "20/d" or "1/10s". Starts are spread evenly. In a partition each side may use the whole rate. Calls and messages are
-// not limited, so a rate on an actor with a state logs a warning.
+// not limited, so an actor with a state cannot have a rate.
 func (a *ActorType[S]) Rate(action, rate string) *ActorType[S] {
 	if !rateFormat.MatchString(rate) {
 		a.refuse(`actor %s, action %s: expected a rate such as "5/s", "100/m", "1000/h" or "1/10s", got %q`, a.name, action, rate)
 	}
 	state := State(a.newState())
 	if _, isOpaque := state.(opaqueState); isOpaque || state.typeName() != "" {
-		warnOnce(fmt.Sprintf("actor %s: the rate of %s has no effect, because it limits only jobs, and an actor with a state "+
-			"runs none; move the action to a stateless actor, and submit it as a job", a.name, action))
+		a.refuse("actor %s: the rate of %s cannot apply, because it limits only jobs, and an actor with a state "+
+			"runs none; move the action to a stateless actor, and submit it as a job", a.name, action)
 	}
 	if a.rates == nil {
 		a.rates = map[string]string{}

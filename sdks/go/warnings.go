@@ -6,10 +6,7 @@ import (
 	"sync/atomic"
 )
 
-// warningTrailer is the trailer in which a node warns about a request that has succeeded.
-const warningTrailer = "crdtmesh-warning"
-
-// warned has the warnings that were logged. There are a few for each remote system and each declared action.
+// warned has the warnings that were logged. There are a few for each declared action.
 var (
 	warned      sync.Map
 	warnedCount atomic.Int32
@@ -18,7 +15,7 @@ var (
 // warningsMax is far above that number. It bounds the warnings that quote a name which a caller has chosen.
 const warningsMax = 10_000
 
-// warnOnce logs a warning, unless it is empty or was logged before. A node repeats its warning with every response.
+// warnOnce logs a warning, unless it is empty or was logged before.
 func warnOnce(warning string) {
 	if warning != "" && isFirst(warning) {
 		slog.Warn("crdtmesh: " + warning)

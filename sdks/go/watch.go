@@ -43,7 +43,6 @@ func (k Key) read(ctx context.Context, typeName string, seen *shown) error {
 	}
 	return follow(ctx, k.mesh, "crdtmesh.v1.State/Watch", request, func(message *wire.WatchStateResponse) bool {
 		request.ResumeToken = message.GetResumeToken()
-		warnOnce(message.GetWarning())
 		seen.take(message)
 		return true
 	})

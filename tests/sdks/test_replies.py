@@ -86,7 +86,14 @@ func main() {
 		id := crdtmesh.WithOperationID(fmt.Sprint(size))
 		first, _ := crdtmesh.Call[string](ctx, target, "long", size, id)
 		second, err := crdtmesh.Call[string](ctx, target, "long", size, id)
-		return first == second, err
+		if err != nil && strings.Contains(err.Error(), "its result was not stored") {
+			_, err = crdtmesh.Call[any](ctx, target, "long", size, id)
+			return false, err
+		}
+		if err == nil && first != second {
+			panic("a retry returned another result without an error")
+		}
+		return true, err
 	})
 	if _, err := mesh.Serve(context.Background(), "s", till, desk); err != nil {
 		panic(err)

@@ -3,6 +3,7 @@
 import asyncio
 import base64
 import json
+import re
 import shlex
 import signal
 
@@ -153,7 +154,7 @@ async def test_node_moves_between_all_stores_with_the_rights_of_its_earlier_runs
     node.arguments = ("--discovery", "none", *store_flags(postgresql))
     with pytest.raises(StartError, match="already holds a SQLite store") as refused:
         await node.start()
-    for command in str(refused.value).rpartition("of this node: ")[2].splitlines()[0].split(" && "):
+    for command in re.findall(r'of this node: ([^"\n]*)', str(refused.value))[-1].split(" && "):
         words = [tmp_path / word if word == "move.backup" else word for word in shlex.split(command)[1:]]
         (tmp_path / "password").write_text(f"{PASSWORD}\r\n")
         await run(*words, "--store-password-file", tmp_path / "password")

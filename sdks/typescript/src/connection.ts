@@ -23,7 +23,6 @@ import { credentialsFor } from './environment.js'
 import { MeshError, markUntrusted, notApplied, statusError, trailerError } from './errors.js'
 import { Slots } from './slots.js'
 import { isTooOld, NODE_VERSION_MIN } from './version.js'
-import { WARNING_TRAILER, warnOnce } from './warnings.js'
 import { Cluster } from './wire/crdtmesh/v1/cluster_pb.js'
 
 const SERVER_NAME = 'node.crdtmesh.internal' // in the certificate of every node
@@ -183,7 +182,6 @@ export class Connection implements Channel {
       const leftMs = wholeMs(until - performance.now())
       const answer = await this.transport.unary(method, signal, leftMs, this.headers, message as never)
       const code = answer.trailer.get('crdtmesh-error')
-      warnOnce(answer.trailer.get(WARNING_TRAILER))
       if (!code) return answer.message
       // Spawn's methods report errors in the trailers, with the gRPC status OK.
       const told = (answer.message as { status?: { message?: string } }).status?.message ?? ''

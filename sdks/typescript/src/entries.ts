@@ -7,7 +7,6 @@ import type { StateOptions, TypeName } from './state.js'
 import { opaqueParts } from './stored-state.js'
 import type { Transport } from './transport.js'
 import { readerValue, type Value } from './values.js'
-import { warnOnce } from './warnings.js'
 import { State, StateChange_Kind, type StateKey, WatchStateRequestSchema } from './wire/crdtmesh/v1/state_pb.js'
 import { Level, type Value as StoredValue } from './wire/crdtmesh/v1/values_pb.js'
 
@@ -71,7 +70,6 @@ export class Entries<T = Value> {
     const request = create(WatchStateRequestSchema, { system: this.system, selection, latest: true })
     for await (const message of follow(this.mesh, State.method.watch, request, signal)) {
       request.resumeToken = message.resumeToken
-      warnOnce(message.warning)
       if (message.snapshotBegins) yield { kind: 'snapshot' }
       for (const change of message.changes) {
         if (change.kind === StateChange_Kind.DELETED) {

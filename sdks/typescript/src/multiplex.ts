@@ -6,7 +6,6 @@ import type { Channel } from './channel.js'
 import { TIMER_MS_MAX } from './durations.js'
 import { MeshError, statusError } from './errors.js'
 import { openStream, type Stream } from './stream.js'
-import { WARNING_TRAILER, warnOnce } from './warnings.js'
 import {
   HeadSchema,
   Multiplex as Service,
@@ -188,7 +187,6 @@ export class Multiplex {
       if (!call) continue
       call.pieces ??= []
       call.pieces.push(response)
-      warnOnce(trailers[WARNING_TRAILER])
       if (status) call.end(statusError(new ConnectError(message, status, trailers)))
       else if (!hasMore) call.end(Buffer.concat(call.pieces))
     }

@@ -1,7 +1,6 @@
 /** Rate limits of jobs, and a handler's request for a retry at its own time. */
 
 import { Refused } from './errors.js'
-import { warnOnce } from './warnings.js'
 
 const RATE = /^ *[1-9][0-9]{0,8} *\/ *([1-9][0-9]{0,2})? *(s|m|h|d|(sec|second|min|minute|hour|day)s?) *$/
 
@@ -12,16 +11,6 @@ export function checkRates(rates: Record<string, string>): void {
       const expected = "a rate such as '5/s', '100/m', '1000/h' or '1/10s'"
       throw new RangeError(`rate of ${action}: expected ${expected}, got ${JSON.stringify(rate)}`)
     }
-  }
-}
-
-/** Warns of the rates of an actor that has a state. */
-export function warnOfRates(actor: string, rates: Record<string, string>): void {
-  for (const action of Object.keys(rates)) {
-    warnOnce(
-      `actor ${actor}: the rate of ${action} has no effect, because it limits only jobs, and an actor with a state ` +
-        'runs none; move the action to a stateless actor, and submit it as a job',
-    )
   }
 }
 

@@ -1,10 +1,7 @@
-/** Warnings that would repeat, such as those that a node sends with every response. */
+/** Warnings that would repeat with every call. */
 import { type LogFields, warn } from './logging.js'
 
-/** The trailer in which a node warns about a request that has succeeded. */
-export const WARNING_TRAILER = 'crdtmesh-warning'
-
-// There are a few warnings for each remote system and each declared action.
+// There are a few warnings for each declared action.
 const warned = new Set<string>()
 
 /** Logs a warning, unless it is empty or was logged before. With the fields of a call, it is logged once per action. */

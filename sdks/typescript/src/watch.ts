@@ -4,7 +4,6 @@ import { create } from '@bufbuild/protobuf'
 import { follow } from './follow.js'
 import type { Transport } from './transport.js'
 import { copyOf, fromData, identity, isUnchanged, readerValue, type Value } from './values.js'
-import { warnOnce } from './warnings.js'
 import { State, type StateChange, StateChange_Kind, WatchStateRequestSchema } from './wire/crdtmesh/v1/state_pb.js'
 
 interface WatchOptions {
@@ -31,7 +30,6 @@ export async function* watch(
   async function read(): Promise<void> {
     for await (const message of follow(mesh, State.method.watch, request, stopped.signal)) {
       request.resumeToken = message.resumeToken
-      warnOnce(message.warning)
       for (const change of message.changes) value = after(value, change)
       hasNews ||= message.changes.length > 0
       wake()

@@ -1469,8 +1469,6 @@ type WatchStateResponse struct {
 	// The snapshot is complete with this message, and later messages are changes.
 	SnapshotComplete bool   `protobuf:"varint,3,opt,name=snapshot_complete,json=snapshotComplete,proto3" json:"snapshot_complete,omitempty"`
 	ResumeToken      string `protobuf:"bytes,4,opt,name=resume_token,json=resumeToken,proto3" json:"resume_token,omitempty"`
-	// In the first message: a warning to show to the user, such as that the system is remote and the watch is not.
-	Warning string `protobuf:"bytes,5,opt,name=warning,proto3" json:"warning,omitempty"`
 	// With `whole_updates`: an atomic update may continue in the next message, so hold these changes back until a message
 	// without this flag. A message with it may have an empty `resume_token`.
 	Continues     bool `protobuf:"varint,6,opt,name=continues,proto3" json:"continues,omitempty"`
@@ -1532,13 +1530,6 @@ func (x *WatchStateResponse) GetSnapshotComplete() bool {
 func (x *WatchStateResponse) GetResumeToken() string {
 	if x != nil {
 		return x.ResumeToken
-	}
-	return ""
-}
-
-func (x *WatchStateResponse) GetWarning() string {
-	if x != nil {
-		return x.Warning
 	}
 	return ""
 }
@@ -2020,14 +2011,13 @@ const file_crdtmesh_v1_state_proto_rawDesc = "" +
 	"\x06latest\x18\a \x01(\bR\x06latest\x12#\n" +
 	"\rwhole_updates\x18\b \x01(\bR\fwholeUpdatesB\v\n" +
 	"\tselectionB\x0e\n" +
-	"\f_interval_ms\"\x96\x02\n" +
+	"\f_interval_ms\"\x8b\x02\n" +
 	"\x12WatchStateResponse\x12D\n" +
 	"\x0fsnapshot_begins\x18\x01 \x01(\x0e2\x1b.crdtmesh.v1.SnapshotReasonR\x0esnapshotBegins\x122\n" +
 	"\achanges\x18\x02 \x03(\v2\x18.crdtmesh.v1.StateChangeR\achanges\x12+\n" +
 	"\x11snapshot_complete\x18\x03 \x01(\bR\x10snapshotComplete\x12!\n" +
-	"\fresume_token\x18\x04 \x01(\tR\vresumeToken\x12\x18\n" +
-	"\awarning\x18\x05 \x01(\tR\awarning\x12\x1c\n" +
-	"\tcontinues\x18\x06 \x01(\bR\tcontinues\"\xa3\x03\n" +
+	"\fresume_token\x18\x04 \x01(\tR\vresumeToken\x12\x1c\n" +
+	"\tcontinues\x18\x06 \x01(\bR\tcontinuesJ\x04\b\x05\x10\x06R\awarning\"\xa3\x03\n" +
 	"\vStateChange\x121\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1d.crdtmesh.v1.StateChange.KindR\x04kind\x12'\n" +
 	"\x03key\x18\x02 \x01(\v2\x15.crdtmesh.v1.StateKeyR\x03key\x12(\n" +
