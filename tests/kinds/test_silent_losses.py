@@ -35,7 +35,8 @@ def test_retry_that_asks_for_a_result_which_is_not_stored_raises():
     assert ({"invoices": 1}, []) == simulate(shop()[0], scenario)
 
 
-def test_lost_write_of_a_replaced_call_is_a_dead_letter_that_can_be_retried():
+@pytest.mark.parametrize("sleeps_s", [(0, 20), (20, 5)], ids=["replaced before the pause", "replaced after it"])
+def test_lost_write_of_a_replaced_call_is_a_dead_letter_that_can_be_retried(sleeps_s):
     async def scenario(cluster):
         await read_late(cluster)
         cluster.pause("n2", 5)
@@ -45,4 +46,4 @@ def test_lost_write_of_a_replaced_call_is_a_dead_letter_that_can_be_retried():
         await wait(40)
         return await outcome(cluster), len(await cluster.client().kept_calls())
 
-    assert (({"paid": 1}, []), 1) == simulate(meter(0, 20), scenario, count=2)
+    assert (({"paid": 1}, []), 1) == simulate(meter(*sleeps_s), scenario, count=2)

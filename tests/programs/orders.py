@@ -27,8 +27,11 @@ def shop():
     return system, Order
 
 
-def meter(before_s, after_s):
-    """Returns a system whose daily call replaces itself, and then pays. It sleeps before and after the replacement."""
+def meter(before_s, after_s, *, slow_at=None):
+    """Returns a system whose daily call replaces itself, and then pays. It sleeps before and after the replacement.
+
+    With `slow_at`, it sleeps afterwards only at that node.
+    """
     system, _ = shop()
 
     @system.actor("meter")
@@ -37,7 +40,7 @@ def meter(before_s, after_s):
         async def read(self, ctx: Context) -> None:
             await asyncio.sleep(before_s)
             await ctx.client.send("shop", "meter", "read", delay="1d", call_id="daily")
-            await asyncio.sleep(after_s)
+            await asyncio.sleep(after_s if slow_at in (None, ctx.node_name) else 0)
             await ctx.actor("shop", "order").pay()
 
     return system

@@ -63,6 +63,19 @@ def test_replaced_call_that_the_majority_has_finished_is_no_dead_letter(node):
     run(meter(5, 0), scenario, 3)
 
 
+@pytest.mark.parametrize("node", ["n1", "n2", "n3"])
+def test_call_that_replaces_itself_in_a_partition_and_writes_after_it_pays_once(node):
+    async def scenario(cluster):
+        await read_late(cluster)
+        cluster.partition(node)
+        await wait(40)
+        cluster.heal()
+        await wait(40)
+        assert ({"paid": 1}, []) == await outcome(cluster)
+
+    run(meter(5, 50, slow_at=node), scenario, 3)
+
+
 def test_replaced_reminder_that_fails_is_no_dead_letter():
     system, _ = shop()
 
