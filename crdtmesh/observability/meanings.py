@@ -44,18 +44,9 @@ storage.failed
     The node [steps aside](operations/storage.md#when-the-store-does-not-work) meanwhile.
   > Free space, fix the disk or end that program. Restart the node only if `crdtmesh status` says so.
 
-storage.not_locked
-    The file system of the data directory has no locks, as NFS without a lock manager. A second node could open the
-    same store and damage it.
-  > Move the directory to a local disk, or enable locks on the mount.
-
 store.unreachable
     The disk or database that holds the node's store does not answer. Nothing is acknowledged until it does.
   > Check the disk, or the database and the network; see `reason`.
-
-store.not_moved
-    The data directory already holds a store, so the configured database is not used.
-  > To move the store, run the commands that `crdtmesh status` shows.
 
 store.set_back
     The database lost commits of this node, which started as from a backup. Acknowledged writes that no other node has
@@ -63,12 +54,12 @@ store.set_back
   > Use synchronous replication for a database that fails over.
 
 store.spawn_not_imported
-    The database has states of Spawn's proxy, which a node does not read.
-  > Run `crdtmesh import spawn URL` before you start the hosts.
+    The database has states of Spawn's proxy, which are not imported. Calls of their systems' stateful actors fail.
+  > Run `crdtmesh import spawn URL`, or enable the flag `spawn-import/done` to begin without them.
 
 store.not_verified
-    `PROXY_DATABASE_SSL_VERIFY` is set, but has no effect, because `PROXY_DATABASE_SSL` is not.
-  > Set both.
+    `PROXY_DATABASE_SSL_VERIFY` is set, but has no effect, because `PROXY_DATABASE_SSL` is false.
+  > Set both to true.
 
 store.unsafe
     The database runs with a setting under which its crash can lose acknowledged writes.
@@ -294,10 +285,6 @@ actor.calls_queued
 actor.rate_ignored
     An action with a rate limit runs as a call, a message or a schedule. A rate limits only jobs.
   > Submit the action as a job, or remove its rate.
-
-actor.nested_remote_write
-    A durable call, message or job wrote to another cluster through `ctx.actor`. A late retry would write again.
-  > Use a durable call, as in `ctx.effect(..., keep=True)`.
 
 actor.nested_event_write
     A projection's handler wrote through `ctx.actor`. If its event is retried after ten minutes, it writes again.
