@@ -8,7 +8,8 @@ contents. The dots inside a content are also unique over the lifetime of the map
 removal can be joined without treating each other's elements as removed.
 
 Conflicts: the update wins, together with the whole content that it was applied to. A removal of the key that has not
-seen the update has no effect on any part of that content. The nested type resolves concurrent updates of one entry.
+seen the update does not remove that content, which counts as concurrent with all that was written after the removal.
+The nested type resolves concurrent updates of one entry.
 `remove` without a type removes the key with all its types. A value that was emptied by its own operations is not
 visible, but keeps its content, which records the removals, until its key is removed.
 
@@ -78,6 +79,10 @@ class UWMap(KeyAndType):
     ```
 
     `ORMap` would read `{new}` here, and `RWMap` nothing.
+
+    The surviving value counts as concurrent with whatever was written after the key's removal. An old removal in an
+    `RWSet`, `TwoPhaseSet`, `RWMap` or `DWFlag` therefore hides a new add, and an old JSON object hides a new list. If
+    you remove keys and use them again, choose an `ORMap`.
 
     Operations: `update(key, type, operation, *arguments)`, `remove(key, type=any)`, `clear()`. It reads as key to type
     to value. Maps nest up to 4 deep. Each update writes and sends the whole content of its key, so use it for small

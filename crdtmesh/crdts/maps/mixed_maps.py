@@ -60,7 +60,7 @@ class MixedMap(NestedType):
         if operation.name == "put":
             raise InvalidOperation(
                 f"{self.name} has no operation 'put': a ready-made value would be merged with what is there; "
-                "call update, and remove before it to replace what is there"
+                "call update, or use an LWWMap for values that are replaced as a whole"
             )
         if operation.name != "update":
             return super().mutate(store, operation, mutation)

@@ -213,7 +213,7 @@ def test_update_wins_refuses_a_content_that_fits_no_frame_before_a_dot_is_taken(
 def test_wrong_use_says_what_to_call_instead_and_takes_no_dot(data_type: DataType[Nested]) -> None:
     (a,) = states(data_type, 1)
     for operation, message in (
-        (Operation("put", ("k", "GSet", ())), "call update, and remove before it"),
+        (Operation("put", ("k", "GSet", ())), "call update, or use an LWWMap"),
         (Operation("update", ("k", "BoundedCounter", "increment", 1)), "keep it as a state of its own"),
         (Operation("update", ("k", "Nothing", "add", 1)), "no data type 'Nothing'"),
         (Operation("update", ("k", data_type.name, "update") * 4 + ("k", "EWFlag")), "nest up to 4 deep"),

@@ -34,7 +34,7 @@ def state(type_name: str, table: ReplicaTable | None = None) -> State[Any]:
         ("ExactCounter", Operation("increment", (-1,)), InvalidOperation, "decrement down"),
         ("PNCounterMap", Operation("increment", ("k", 0.5)), InvalidOperation, "floats don't add up"),
         ("BoundedCounter", Operation("decrement", (1,)), InsufficientRights, "increment first"),
-        ("ORMap", Operation("put", ("k", 1)), InvalidOperation, "call update, and remove before it"),
+        ("ORMap", Operation("put", ("k", 1)), InvalidOperation, "call update, or use an LWWMap"),
         ("ORMap", Operation("update", ("k", "BoundedCounter", "increment", 1)), InvalidOperation, "state of its own"),
         ("ORSet", Operation("append", (1,)), InvalidOperation, "it has add, clear, remove"),
         ("ORSet", Operation("ADD", (1,)), InvalidOperation, "did you mean 'add'"),
