@@ -22,7 +22,7 @@ from collections.abc import Callable, Coroutine, Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar
 
 from crdtmesh.common import call_metadata
-from crdtmesh.observability import logs
+from crdtmesh.observability import logs, trace_variables
 from crdtmesh.observability.call_fields import call_fields
 
 if TYPE_CHECKING:
@@ -68,29 +68,39 @@ def set_up(instance: str) -> Callable[[], None]:
         return lambda: None
     protocol = _chosen(_PROTOCOLS, {"http/protobuf": "http", "grpc": "grpc"})
     try:
-        from opentelemetry import trace
-        from opentelemetry.sdk.resources import OTELResourceDetector, Resource
-        from opentelemetry.sdk.trace import TracerProvider
-        from opentelemetry.sdk.trace.export import BatchSpanProcessor
-
-        exporters = importlib.import_module(f"opentelemetry.exporter.otlp.proto.{protocol}.trace_exporter")
+        with trace_variables.as_the_library_expects():
+            shut_down = _export(instance, protocol)
     except ImportError:
         logs.event(_LOG, logging.WARNING, "tracing.not_installed", hint="pip install crdtmesh[otel]")
         return lambda: None
-    # OTEL_SERVICE_NAME and OTEL_RESOURCE_ATTRIBUTES take precedence.
-    own = {"service.name": "crdtmesh", "service.instance.id": instance, **OTELResourceDetector().detect().attributes}
-    provider = TracerProvider(resource=Resource.create(own), shutdown_on_exit=False)
-    provider.add_span_processor(BatchSpanProcessor(exporters.OTLPSpanExporter()))
-    trace.set_tracer_provider(provider)
+    except Exception as error:  # tracing is optional, and the library has no error class for its settings
+        logs.event(_LOG, logging.WARNING, "tracing.not_started", error=f"{type(error).__name__}: {error}")
+        return lambda: None
 
     def stop() -> None:
-        ending = threading.Thread(target=provider.shutdown, name="crdtmesh-last-spans", daemon=True)
+        ending = threading.Thread(target=shut_down, name="crdtmesh-last-spans", daemon=True)
         ending.start()
         ending.join(_LAST_SPANS_S)
         if ending.is_alive():
             logs.event(_LOG, logging.WARNING, "tracing.not_sent", waited_s=_LAST_SPANS_S)
 
     return stop
+
+
+def _export(instance: str, protocol: str) -> Callable[[], None]:
+    """Starts the export of spans, and returns the function that ends it."""
+    from opentelemetry import trace
+    from opentelemetry.sdk.resources import OTELResourceDetector, Resource
+    from opentelemetry.sdk.trace import TracerProvider
+    from opentelemetry.sdk.trace.export import BatchSpanProcessor
+
+    exporters = importlib.import_module(f"opentelemetry.exporter.otlp.proto.{protocol}.trace_exporter")
+    # OTEL_SERVICE_NAME and OTEL_RESOURCE_ATTRIBUTES take precedence.
+    own = {"service.name": "crdtmesh", "service.instance.id": instance, **OTELResourceDetector().detect().attributes}
+    provider = TracerProvider(resource=Resource.create(own), shutdown_on_exit=False)
+    provider.add_span_processor(BatchSpanProcessor(exporters.OTLPSpanExporter()))
+    trace.set_tracer_provider(provider)
+    return provider.shutdown
 
 
 def _chosen(variables: Iterable[str], values: Mapping[str, T]) -> T:
