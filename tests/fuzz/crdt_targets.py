@@ -16,9 +16,10 @@ from crdtmesh.crdts.errors import CodecError, CrdtError, InvalidOperation
 from crdtmesh.crdts.state import State
 from crdtmesh.crdts.yjs.library.sequence import Sequence
 from crdtmesh.crdts.yjs.y_document import Y_DOCUMENT
+from crdtmesh.crdts.yjs.yjs_copy import Document
 from crdtmesh.crdts.yjs.yjs_merging import merged
+from crdtmesh.crdts.yjs.yjs_portable import portable
 from crdtmesh.crdts.yjs.yjs_updates import pack, parse
-from crdtmesh.crdts.yjs.yjs_waiting import Waiting
 from tests.fuzz.engine import Target
 
 # Each CRDT type supports some of these operations.
@@ -84,13 +85,14 @@ def _document(data: bytes) -> None:
     [whole] = _documents()
     with suppress(CodecError):
         document: Doc[Any] = Doc(client_id=1)
-        waiting = Waiting()
-        document.apply_update(pack(merged([parse(data), parse(whole)])))
+        copy = Document()
+        document.apply_update(portable(pack(merged([parse(data), parse(whole)]))))
         document = Doc(client_id=1)
         for update in (data, whole):
-            ready = waiting.take(update)
+            ready = copy.apply(update)
             if ready is not None:
-                document.apply_update(ready)
+                document.apply_update(portable(ready))
+        Doc(client_id=1).apply_update(portable(copy.missing(b"\0")))
     _rewritten(data, whole)
 
 

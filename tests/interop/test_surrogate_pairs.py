@@ -12,7 +12,7 @@ from crdtmesh.testing import ActorTestKit
 from tests.interop import npm
 
 pytest.importorskip("pycrdt")
-from crdtmesh.crdts.yjs.library.document import Document
+from crdtmesh.crdts.yjs.yjs_copy import Document
 
 pytestmark = [pytest.mark.interop, npm.needs_node]
 

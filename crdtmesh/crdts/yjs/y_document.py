@@ -240,16 +240,20 @@ class YDocument:
     It reads as bytes: one update with the whole document, which you can pass to `Y.applyUpdate` or its equivalent;
     `0000` when it is empty. Equal documents read as equal bytes on all nodes.
 
-    Nothing that editors write concurrently is lost; Yjs's rules decide the order. If two editors use the same client
-    id, Yjs alone would diverge permanently. Here the update with the smaller replica id wins on all nodes, and a node
-    refuses an update that contradicts what it has. An update whose predecessors are missing is kept, and becomes
-    visible when they arrive. `clear` removes what it has seen; an editor that still has the document open brings it
-    back.
+    Concurrent edits merge by Yjs's rules. All insertions into a text or array are kept. Of two values under one key of
+    a map, one wins, and a losing shared type is lost with its content. Give each part that several editors may create
+    a root of its own, such as `text("days/monday")`.
+
+    If two editors use the same client id, Yjs alone would diverge permanently. Here the update with the smaller replica
+    id wins on all nodes, and a node refuses an update that contradicts what it has. An update whose predecessors are
+    missing is kept, and becomes visible when they arrive. `clear` removes what it has seen; an editor that still has
+    the document open brings it back. A client that sends only its changes must read the entry again after a `clear`,
+    because changes of the removed content stay invisible.
 
     An update must be smaller than 8 MiB. A document can have 64 MiB ([configurable](../settings.md)) and 4,096 named
-    texts, maps and arrays; anything larger is rejected. A node writes only the changed parts to disk. Nodes merge
-    updates, so that a document is about as large as a Yjs library's encoding of it. Each deletion leaves a permanent
-    tombstone of a few bytes.
+    texts, maps and arrays, and a plain value in it 100 levels; anything larger is rejected. A node writes only the
+    changed parts to disk. Nodes merge updates, so that a document is about as large as a Yjs library's encoding of it.
+    Each deletion leaves a permanent tombstone of a few bytes.
 
     Use [Text](text.md) for plain text that actors and commands edit by index, and `YDocument` for editors. No key of an
     `ORMap`, `UWMap` or `RWMap` can hold one.

@@ -61,7 +61,7 @@ def gathered(updates: Iterable[Update]) -> Update:
                 deleted.setdefault(client, []).extend(gone)
         for client, spans in update.deleted.items():
             deleted.setdefault(client, []).extend(spans)
-    joined = {client: _joined(client, blocks) for client, blocks in runs.items()}
+    joined = {client: joined_blocks(client, blocks) for client, blocks in runs.items()}
     return Update(joined, {client: union(spans) for client, spans in deleted.items()})
 
 
@@ -79,7 +79,7 @@ def split(update: bytes, size_bytes: int = 1024 * 1024) -> list[bytes]:
     parts: list[Update] = []
     size = size_bytes
     for client, blocks in whole.runs.items():
-        for block in chain.from_iterable(_pieces(client, each, size_bytes) for each in blocks):
+        for block in chain.from_iterable(pieces_of(client, each, size_bytes) for each in blocks):
             if size >= size_bytes:
                 parts.append(Update({}, {}))
                 size = 0
@@ -88,7 +88,7 @@ def split(update: bytes, size_bytes: int = 1024 * 1024) -> list[bytes]:
     return [*map(pack, parts), pack(Update({}, whole.deleted))]
 
 
-def _pieces(client: int, block: Block, size_bytes: int) -> Iterator[Block]:
+def pieces_of(client: int, block: Block, size_bytes: int) -> Iterator[Block]:
     """Yields a block, or its consecutive parts if it is a large text or list."""
     if len(block.content) <= size_bytes or block.kind not in {STRING, ANY}:
         yield block
@@ -113,7 +113,7 @@ def condensed(update: Update, deleted: Mapping[int, Sequence[Span]]) -> Update:
             for block in blocks
             for part, is_deleted in _parts(client, block, spans)
         ]
-        runs[client] = _joined(client, kept)
+        runs[client] = joined_blocks(client, kept)
     return Update(runs, update.deleted)
 
 
@@ -163,7 +163,11 @@ def state_vector(update: bytes) -> bytes:
     Raises:
         CodecError: the update is malformed.
     """
-    ends = {client: blocks[-1].end for client, blocks in parse(update).runs.items()}
+    return pack_clocks({client: blocks[-1].end for client, blocks in parse(update).runs.items()})
+
+
+def pack_clocks(ends: Mapping[int, int]) -> bytes:
+    """Encodes each client's next clock as a state vector. This is the inverse of `clocks`."""
     numbers = [len(ends), *(number for client in sorted(ends, reverse=True) for number in (client, ends[client]))]
     return b"".join(map(pack_number, numbers))
 
@@ -216,7 +220,7 @@ def _filled(client: int, known: list[Block], blocks: list[Block]) -> list[Block]
     return filled + known[at:]
 
 
-def _joined(client: int, blocks: Iterable[Block]) -> list[Block]:
+def joined_blocks(client: int, blocks: Iterable[Block]) -> list[Block]:
     """Returns a client's blocks, merging each block that continues the previous block into it."""
     runs: list[_Run] = []
     for block in blocks:
@@ -305,7 +309,7 @@ class _Document:
 
     def finish(self) -> Update:
         """Returns the assembled document as one update."""
-        runs = {client: _joined(client, blocks) for client, blocks in self._runs.items()}
+        runs = {client: joined_blocks(client, blocks) for client, blocks in self._runs.items()}
         deleted = {}
         for client, end in self._clocks.items():
             spans = union((*self._deleted.get(client, ()), *self._gone.get(client, ())))

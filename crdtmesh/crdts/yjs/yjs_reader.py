@@ -12,6 +12,7 @@ from crdtmesh.crdts.errors import CodecError
 from crdtmesh.crdts.yjs.varint import read_varint
 
 DELETED: Final = 1
+JSON: Final = 2
 BINARY: Final = 3
 STRING: Final = 4
 EMBED: Final = 5
@@ -21,18 +22,19 @@ ANY: Final = 8
 DOCUMENT: Final = 9
 """The content kinds of an item, as numbered by the Yjs format. `DELETED` is a placeholder without content.
 
-Kind 2, which Yjs used for values before version 13, is rejected because libraries read it differently.
+`JSON` is a list of values as texts. Yjs reads and forwards it, but writes new values as `ANY`.
 """
 
 DEPTH_MAX: Final = 100
-"""Maximum nesting depth of containers. JSON parsers accept at least this depth."""
+"""Maximum nesting depth of containers. Editors decode values recursively, so a very deep one would lock them out."""
 
-_NAMED_TYPES: Final = frozenset({3})
-_TYPES: Final = frozenset({0, 1, 2, 3, 4, 6})
-"""The nested types: array, map, text, XML element (which has a name), XML fragment and XML text.
+XML_ELEMENT: Final = 3
+XML_HOOK: Final = 5
+_TYPE_MAX: Final = 6
+"""The nested types are array, map, text, XML element, XML fragment, XML hook and XML text. Two of them have a name."""
 
-Type 5, the XML hook, is rejected because only the original Yjs library supports it.
-"""
+UNDEFINED: Final = b"undefined"
+"""A value of the kind `JSON` that has no JSON text."""
 
 _FIXED: Final = {127: 0, 126: 0, 124: 4, 123: 8, 122: 8, 121: 0, 120: 0}
 _INTEGER: Final = 125
@@ -98,7 +100,7 @@ class ContentReader:
         if kind == STRING:
             encoded = self.text()
             return _units(encoded), encoded
-        length = self.number(len(self.data)) if kind == ANY else 1
+        length = self.number(len(self.data)) if kind in {ANY, JSON} else 1
         first = self.at
         for _ in range(length):
             self._element(kind)
@@ -108,6 +110,9 @@ class ContentReader:
         """Validates and skips one element of content, which has a length of one clock."""
         if kind == ANY:
             self._value(0)
+        elif kind == JSON:
+            if (text := self.text()) != UNDEFINED:
+                _require_json(text)
         elif kind == BINARY:
             self.binary()
         elif kind == EMBED:
@@ -116,10 +121,7 @@ class ContentReader:
             self.text()
             self._json()
         elif kind == TYPE:
-            named = self.number(max(_TYPES))
-            if named not in _TYPES:
-                raise CodecError(f"expected a type of Yjs in a document's update, got number {named}")
-            if named in _NAMED_TYPES:
+            if self.number(_TYPE_MAX) in {XML_ELEMENT, XML_HOOK}:
                 self.text()
         elif kind == DOCUMENT:
             self.text()
@@ -137,7 +139,7 @@ class ContentReader:
             # Half of a surrogate pair becomes U+FFFD, as it does in Yjs.
             units = self.data.decode().encode("utf-16-le")[2 * start : 2 * end]
             return units.decode("utf-16-le", "replace").encode()
-        if kind != ANY:
+        if kind not in {ANY, JSON}:
             return b""
         for _ in range(start):
             self._element(kind)
@@ -212,11 +214,9 @@ def _units(encoded: bytes) -> int:
 
 
 def _require_json(encoded: bytes) -> None:
-    """Validates JSON strictly: lone surrogates, infinite numbers and excessive nesting are rejected."""
+    """Accepts what JavaScript's `JSON.stringify` writes, up to `DEPTH_MAX` levels. It writes no infinite number."""
     try:
         value = json.loads(encoded.decode(), parse_constant=_refuse, parse_float=_finite, parse_int=_finite)
-        if b"\\u" in encoded:
-            json.dumps(value, ensure_ascii=False).encode()
     except (ValueError, RecursionError) as error:
         raise CodecError(f"expected JSON in a document's update: {error!r:.80}") from None
     if encoded.count(b"[") + encoded.count(b"{") > DEPTH_MAX and _depth(value) > DEPTH_MAX:

@@ -22,7 +22,7 @@ def _may_have_pairs(update: bytes) -> bool:
 
 
 class SurrogatePairs:
-    """The pairs of one pycrdt document. Each is identified by the client and clock of its second half."""
+    """The pairs of one document. Each is identified by the client and clock of its second half."""
 
     __slots__ = ("_broken", "_early", "_pairs")
 
@@ -48,6 +48,13 @@ class SurrogatePairs:
             self._early |= edges
         return needs_reload
 
+    def newly_broken(self, update: Update) -> list[Place]:
+        """Records an update whose dependencies are all known, and returns the pairs that it is the first to break."""
+        self._pairs.update(_pairs_in(update))
+        broken = sorted(self._pairs.intersection(_edges(update))) if self._pairs else []
+        self._pairs.difference_update(broken)
+        return broken
+
     def forget_early_edits(self) -> None:
         """Frees the memory of the edits that were recorded with `may_be_early`."""
         self._early.clear()
@@ -62,7 +69,7 @@ class SurrogatePairs:
             runs[client] = []
             for block in blocks:
                 clocks = [clock for clock in _second_halves(block) if (client, clock) in self._broken]
-                runs[client] += _cut_at(client, block, clocks)
+                runs[client] += cut_at(client, block, clocks)
         return pack(Update(runs, update.deleted))
 
 
@@ -95,11 +102,11 @@ def _second_halves(block: Block) -> list[int]:
     return [block.start + pair.start() + count for count, pair in enumerate(pairs, 1)]
 
 
-def _cut_at(client: int, block: Block, clocks: list[int]) -> list[Block]:
+def cut_at(client: int, block: Block, clocks: list[int]) -> list[Block]:
     """Cuts a block at sorted clocks. It begins in the middle, because each `cut` reads its whole block."""
     if not clocks:
         return [block]
     middle = len(clocks) // 2
     before = cut(client, block, block.start, clocks[middle])
     after = cut(client, block, clocks[middle], block.end)
-    return _cut_at(client, before, clocks[:middle]) + _cut_at(client, after, clocks[middle + 1 :])
+    return cut_at(client, before, clocks[:middle]) + cut_at(client, after, clocks[middle + 1 :])

@@ -2,7 +2,7 @@
 
 An update consists of *blocks*, the consecutive items of each client with their neighbours and content, followed by the
 deleted clocks. All kinds of Yjs content are accepted: text, formatting, embedded values, nested types and subdocuments.
-Input that could break a library is rejected: counts that exceed the available bytes, invalid UTF-8, invalid JSON,
+Input that could break an editor is rejected: counts that exceed the available bytes, invalid UTF-8, invalid JSON,
 values that are nested too deeply, and items that depend on later items.
 
 Clocks count UTF-16 code units of text and elements of lists, as in Yjs.
@@ -15,7 +15,7 @@ from typing import Final, NamedTuple
 
 from crdtmesh.crdts.errors import CodecError
 from crdtmesh.crdts.yjs.text_updates import CLIENT_MAX, CLOCK_MAX, pack_number
-from crdtmesh.crdts.yjs.yjs_reader import ANY, DELETED, STRING, ContentReader
+from crdtmesh.crdts.yjs.yjs_reader import ANY, DELETED, JSON, STRING, ContentReader
 
 GC: Final = 0
 SKIP: Final = 10
@@ -26,7 +26,7 @@ _HAS_LEFT: Final = 0x80
 _HAS_RIGHT: Final = 0x40
 """Flags in a block's first byte: the item is a map value, has a left neighbour, or has a right neighbour."""
 
-SLICED: Final = frozenset({GC, DELETED, STRING, ANY})
+SLICED: Final = frozenset({GC, DELETED, JSON, STRING, ANY})
 """Content kinds that can span several clocks and can be split at any clock."""
 
 ROOTS_MAX: Final = 4096
@@ -198,7 +198,7 @@ def pack(update: Update) -> bytes:
         for block in blocks:
             if block.start > clock:
                 encoded.append(bytes((SKIP,)) + pack_number(block.start - clock))
-            encoded.append(_pack_block(block))
+            encoded.append(pack_block(block))
             clock = block.end
         for number in (len(encoded), client, blocks[0].start):
             packed += pack_number(number)
@@ -212,7 +212,8 @@ def pack(update: Update) -> bytes:
     return bytes(packed)
 
 
-def _pack_block(block: Block) -> bytes:
+def pack_block(block: Block) -> bytes:
+    """Encodes one block, without its client and clock."""
     length, kind = block.end - block.start, block.kind & ~IS_KEYED
     if kind == GC:
         return bytes((GC,)) + pack_number(length)

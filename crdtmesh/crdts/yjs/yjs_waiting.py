@@ -1,27 +1,23 @@
-"""Buffers the items of a Yjs document until their dependencies arrive, and only then releases them to the library.
+"""Buffers the items of a Yjs document until their dependencies arrive, and only then releases them.
 
-The library has its own buffer for pending updates, but its result depends on arrival order, and each update takes time
-proportional to all pending updates. An editor could stall a node with updates that can never be applied. This module
-indexes pending items by their missing dependency, so an update costs O(its blocks · log of the pending items).
+A Yjs library's own buffer gives a result that depends on arrival order, and each update takes time proportional to all
+pending updates. Updates that can never be applied would stall every editor. This module indexes pending items by their
+missing dependency, so an update costs O(its blocks · log of the pending items).
 """
 
 from collections.abc import Iterable, Mapping
 from heapq import heappop, heappush
-from typing import Final
 
 from crdtmesh.crdts.yjs.yjs_coverage import outside, put
 from crdtmesh.crdts.yjs.yjs_reader import DELETED, TYPE
-from crdtmesh.crdts.yjs.yjs_updates import GC, Block, Place, Span, Update, cut, pack, parse
-
-_ONE_BLOCK: Final = b"\x01\x01"
-"""The first two bytes of an update that has exactly one block."""
+from crdtmesh.crdts.yjs.yjs_updates import GC, Block, Place, Span, Update, cut, parse
 
 _Waiting = tuple[int, int, int, list[Block], int]
 """A heap entry: (required clock, tie-breaker, the blocks' client, the blocks, index of the first pending one)."""
 
 
 class Waiting:
-    """A buffer in front of a library document, which receives only what `take` returns."""
+    """A buffer in front of an open document, which receives only what `take` returns."""
 
     __slots__ = ("_blocks", "_clocks", "_count", "_deleted", "_emptied", "_gone", "_types")
 
@@ -38,15 +34,11 @@ class Waiting:
         self._types: set[Place] = set()
         self._emptied: dict[int, list[Span]] = {}
 
-    def take(self, data: bytes) -> bytes | None:
+    def take(self, update: Update) -> Update | None:
         """Adds an update, and returns the new changes that can now be applied, or None if there are none.
 
         The result includes the pending changes that this update unblocks.
-
-        Raises:
-            CodecError: the update is malformed.
         """
-        update = parse(data)
         ready: dict[int, list[Block]] = {}
         work = [(client, blocks, 0) for client, blocks in update.runs.items()]
         while work:
@@ -57,12 +49,7 @@ class Waiting:
                 _, _, other, pending, first = heappop(waiting)
                 work.append((other, pending, first))
         deleted = self._known(update.deleted, ready) if update.deleted or self._deleted else {}
-        if not (ready or deleted):
-            return None
-        # Fast path for a keystroke: a single block that is ready needs no re-encoding.
-        if data.startswith(_ONE_BLOCK) and ready == update.runs and deleted == update.deleted:
-            return data
-        return pack(Update(ready, deleted))
+        return Update(ready, deleted) if ready or deleted else None
 
     def has(self, data: bytes) -> bool:
         """Returns whether all items and deletions of an update were already released.
@@ -99,7 +86,7 @@ class Waiting:
             self._clocks[client] = block.end
 
     def _can_be_parent(self, place: Place) -> bool:
-        """Returns whether the item at `place` can be a parent. The library fails if a parent is a string or number."""
+        """Returns whether the item at `place` can be a parent. An editor fails if a parent is a string or number."""
         return place in self._types or not outside(self._emptied.get(place[0], ()), place[1], place[1] + 1)
 
     def _missing(self, client: int, block: Block, clock: int) -> Place | None:

@@ -7,6 +7,7 @@ import contextlib
 from functools import partial
 from typing import Final
 
+from crdtmesh.crdts.yjs.yjs_copy import Document
 from crdtmesh.edge.documents.awareness import read_states
 from crdtmesh.edge.documents.encoding import Malformed
 from crdtmesh.edge.documents.open_document import DOCUMENT_TYPE, GOING_AWAY, OpenDocument
@@ -64,7 +65,6 @@ class Documents:
 
         Raises:
             NotOpened: too many documents are open, or this one cannot be read.
-            ImportError: the Yjs library is not installed.
         """
         self._listen()
         document = self._open.get(name)
@@ -142,8 +142,6 @@ class Documents:
     # --- internals
 
     def _opened(self, name: Name) -> OpenDocument:
-        from crdtmesh.crdts.yjs.library.document import Document
-
         return OpenDocument(
             EntryKey(name.system, name.key, DOCUMENT_TYPE),
             partial(Document, keeps_deleted=self._keeps_deleted),

@@ -11,10 +11,10 @@ import asyncio
 import logging
 from collections import deque
 from collections.abc import Callable
-from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.yjs.yjs_copy import Document
 from crdtmesh.crdts.yjs.yjs_merging import split
 from crdtmesh.edge.documents import messages
 from crdtmesh.edge.documents.awareness import pack_state, pack_states
@@ -23,7 +23,6 @@ from crdtmesh.edge.documents.echo_filter import EchoFilter
 from crdtmesh.edge.documents.encoding import pack_number
 from crdtmesh.edge.documents.frames import TOO_BIG
 from crdtmesh.edge.documents.participant import FORBIDDEN, RESET, Participant, send_all
-from crdtmesh.edge.documents.parts import PART_BYTES_MAX, Parts
 from crdtmesh.edge.documents.presence import Presence
 from crdtmesh.edge.documents.saving import Change, Saving
 from crdtmesh.edge.documents.write_batcher import WriteBatcher
@@ -41,9 +40,6 @@ from crdtmesh.replication.watch.watches import WatchRefused
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import CallFailure
 
-if TYPE_CHECKING:
-    from crdtmesh.crdts.yjs.library.document import Document
-
 _LOG: Final = logging.getLogger(__name__)
 
 DOCUMENT_TYPE: Final = "YDocument"
@@ -58,6 +54,12 @@ UNSAVED_BYTES_MAX: Final = 16 << 20
 # Limits of a batch of changes. A batch becomes one replication event, which may have at most 8 MiB.
 BATCH_MAX: Final = 256
 BATCH_BYTES_MAX: Final = 1 << 20
+
+PART_BYTES_MAX: Final = 512 * 1024
+"""A large document is sent in parts, because a provider reconnects after 30 s without a complete message.
+
+A part takes about 4 s at 1 Mbit/s, and 28 s at 150 kbit/s.
+"""
 
 _REFUSALS: Final = frozenset({ErrorCode.INVALID_OPERATION, ErrorCode.INVALID_REQUEST})
 
@@ -95,7 +97,6 @@ class OpenDocument:
         self._batcher = batcher
         self._on_idle = on_idle
         self._told = EchoFilter()
-        self._parts = Parts()
         participants = self.participants  # not `self`, because a reference cycle would keep a closed document's copy
         self._saving = Saving(key, pending, level=level, is_here=lambda each: each.number in participants)
         self._unsaved: deque[Change] = deque()
@@ -177,21 +178,9 @@ class OpenDocument:
             if others:
                 participant.send(messages.presence(pack_number(len(others)) + b"".join(others)))
 
-    def answer(self, participant: Participant, state_vector: bytes) -> Wait | None:
-        """Sends an editor the changes that it lacks.
-
-        If they are large, returns an async step that sends them instead.
-        """
-        update = self._copy.missing(state_vector)
-        if len(update) > PART_BYTES_MAX:
-            return partial(self._answer_in_parts, participant, state_vector)
-        self._told.add(update)
-        participant.send(messages.answer(update))
-        return None
-
-    async def _answer_in_parts(self, participant: Participant, state_vector: bytes) -> None:
-        """Sends a large sync response in parts. The response type comes last, because it marks an editor as synced."""
-        *parts, last = await self._parts.missing(self._copy, state_vector)
+    def answer(self, participant: Participant, state_vector: bytes) -> None:
+        """Sends an editor the changes that it lacks. The response type comes last, because it marks it as synced."""
+        *parts, last = self._copy.missing_in_parts(state_vector, PART_BYTES_MAX)
         for part in (*parts, last):
             self._told.add(part)
         participant.send(*map(messages.change, parts), messages.answer(last))
@@ -279,18 +268,19 @@ class OpenDocument:
             for change in batch:
                 if change.update:
                     self._show(change.update, writer=change.writer)
-        except BaseException as error:  # a panic in the Rust library is not an `Exception`
+        except Exception as error:
             self._fail(error)
         else:
             self._saving.written(batch)
 
     def _show(self, update: bytes, writer: Participant | None = None) -> None:
         """Applies a stored change to the copy, and sends its new parts to all participants except the writer."""
+        if not self._is_read.done():
+            self._copy.load(update)  # editors that wait for the document will request all of it
+            return
         made = self._copy.apply(update)
         if made is None:
             return
-        if not self._is_read.done():
-            return  # editors that wait for the document to load will request all of it
         self._told.add(made)
         send_all([each for each in self.participants.values() if each is not writer], messages.change(made))
 
@@ -311,15 +301,13 @@ class OpenDocument:
                 stream.done()
                 if batch.completes and not self._is_read.done():
                     self._is_read.set_result(None)
-        except asyncio.CancelledError:
-            raise
-        except BaseException as error:  # a panic in the Rust library is not an `Exception`
+        except Exception as error:
             self._fail(error)
         finally:
             if stream is not None:
                 stream.close()
 
-    def _fail(self, error: BaseException) -> None:
+    def _fail(self, error: Exception) -> None:
         """Closes the document and disconnects all editors, so that they reconnect to a fresh copy."""
         is_known = isinstance(error, WatchEnded | WatchRefused)
         if not is_known:
@@ -335,7 +323,7 @@ class OpenDocument:
             self._end(GONE, "the document was deleted")
         elif isinstance(event.difference, DocumentDifference) and event.difference.is_rewritten:
             self._copy = self._make_copy()
-            self._copy.apply(event.difference.new.whole())
+            self._copy.load(event.difference.new.whole())
             self._end(
                 FORBIDDEN,
                 "two editors wrote under one client id, and this editor's text was replaced; reload the document",

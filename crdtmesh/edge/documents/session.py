@@ -10,7 +10,7 @@ from crdtmesh.crdts.errors import CodecError
 from crdtmesh.edge.access import NODE_REVOKED, Forbidden, NodeRevoked
 from crdtmesh.edge.documents import messages
 from crdtmesh.edge.documents.authorization import DocumentAuthorizer
-from crdtmesh.edge.documents.connection import INTERNAL_ERROR, TRY_AGAIN, Connection, Wait
+from crdtmesh.edge.documents.connection import TRY_AGAIN, Connection, Wait
 from crdtmesh.edge.documents.documents import Documents, NotOpened
 from crdtmesh.edge.documents.encoding import Malformed
 from crdtmesh.edge.documents.frames import PROTOCOL_ERROR
@@ -31,8 +31,6 @@ A second editor that shares the connection and the document responds within this
 
 # The limit of documents on one connection, as in Hocuspocus.
 DOCUMENTS_EACH_MAX: Final = 100
-
-NO_LIBRARY: Final = "this node lacks a library for documents: pip install 'crdtmesh[text]', then start it again"
 
 
 class EditorSession:
@@ -115,8 +113,6 @@ class EditorSession:
             self._refuse(key, code, str(refused))
         except NotOpened as error:
             self._refuse(key, TRY_AGAIN, str(error))
-        except ImportError:
-            self._refuse(key, INTERNAL_ERROR, NO_LIBRARY)
         else:
             self._open[key] = participant, document
             if key is not None:
@@ -203,7 +199,7 @@ class EditorSession:
         elif isinstance(message, messages.Presence):
             self._documents.take_presence(document, participant, message.update)
         elif isinstance(message, messages.SyncRequest):
-            return document.answer(participant, message.state_vector)
+            document.answer(participant, message.state_vector)
         elif isinstance(message, messages.PresenceRequest):
             document.show_presence(participant)
         return None

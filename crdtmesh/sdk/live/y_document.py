@@ -8,6 +8,7 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.errors import CodecError, shorten
 from crdtmesh.crdts.yjs.yjs_merging import EMPTY, clocks, gathered, merged
+from crdtmesh.crdts.yjs.yjs_portable import portable
 from crdtmesh.crdts.yjs.yjs_surrogates import SurrogatePairs
 from crdtmesh.crdts.yjs.yjs_updates import pack, parse
 from crdtmesh.sdk.errors import invalid_operation
@@ -54,7 +55,8 @@ class YDocument(LiveState):
             self._pairs = SurrogatePairs()
             self._pairs.record([whole])
             self._pairs.record(later, may_be_early=True)
-            self._apply(whole, *later)
+            for update in (whole, *later):
+                self._apply(update)
         return self._doc
 
     def text(self, name: str) -> Text:
@@ -127,10 +129,8 @@ class YDocument(LiveState):
             self._doc = None
         self._operations = []
         self._check_pairs(self._parts, is_merge=False)
-        if self._doc is not None:
-            self._apply(self._parts[0])
-            if not _is_whole(self._doc, self._parts[0]):
-                self._doc = None
+        if self._doc is not None and not _is_whole(self._doc, self._apply(self._parts[0])):
+            self._doc = None
 
     def commit(self) -> None:
         """Makes this turn's changes the state."""
@@ -172,14 +172,16 @@ class YDocument(LiveState):
         if self._doc is not None and self._pairs.record(updates, may_be_early=is_merge):
             self._doc = None
 
-    def _apply(self, *updates: bytes) -> None:
+    def _apply(self, update: bytes) -> bytes:
+        """Applies an update to the pycrdt document, and returns it in the form that pycrdt has read."""
         assert self._doc is not None
+        readable = portable(self._pairs.split(update))
         self._is_applying = True
         try:
-            for update in updates:
-                self._doc.apply_update(self._pairs.split(update))
+            self._doc.apply_update(readable)
         finally:
             self._is_applying = False
+        return readable
 
     def _changed(self, event: Any) -> None:
         if not self._is_applying:

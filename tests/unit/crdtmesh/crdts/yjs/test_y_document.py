@@ -10,12 +10,11 @@ from pycrdt import Array, Doc, Map, Text, XmlElement, XmlFragment, XmlText
 
 from crdtmesh.crdts import Y_DOCUMENT, Operation, ReplicaTable, State
 from crdtmesh.crdts.errors import CodecError, InvalidOperation
-from crdtmesh.crdts.yjs.library.document import Document
 from crdtmesh.crdts.yjs.y_document import news
+from crdtmesh.crdts.yjs.yjs_copy import Document
 from crdtmesh.crdts.yjs.yjs_coverage import Coverage
 from crdtmesh.crdts.yjs.yjs_merging import EMPTY, clocks, difference, gathered, merged, split, state_vector
 from crdtmesh.crdts.yjs.yjs_updates import pack, parse
-from crdtmesh.crdts.yjs.yjs_waiting import Waiting
 
 KINDS: dict[str, Any] = {"text": Text, "map": Map, "array": Array, "page": XmlFragment}
 
@@ -249,15 +248,15 @@ def test_library_gets_only_what_it_can_apply_and_all_of_it_in_the_end(seed: int)
         docs[1].apply_update(docs[0].get_update(docs[1].get_state()))
     rng.shuffle(updates)
     copy: Doc[Any] = Doc(client_id=1)
-    waiting, taken = Waiting(), []
+    waiting, taken = Document(), []
     for update in updates:
         taken.append(update)
-        ready = waiting.take(update)
+        ready = waiting.apply(update)
         if ready is not None:
             copy.apply_update(ready)
         assert clocks(copy.get_state()) == clocks(state_vector(pack(merged(map(parse, taken)))))
     assert reading(docs[0].get_update()) == reading(copy.get_update())
-    assert None is waiting.take(EMPTY)
+    assert None is waiting.apply(EMPTY)
 
 
 def test_large_update_is_split_without_changing_its_effect() -> None:
@@ -305,12 +304,11 @@ HEAD = b"\x01\x01\x07\x00"
         HEAD + b"\x0b\x01\x01t\x00\x00",
         HEAD + b"\x05\x01\x01t\x03{a}\x00",
         HEAD + b"\x05\x01\x01t\x05NaN  \x00",
-        HEAD + b'\x05\x01\x01t\x08"\\ud800"\x00',
         HEAD + b"\x05\x01\x01t\x051e999\x00",
         HEAD + b"\x05\x01\x01t\xac\x02" + b"[" * 150 + b"]" * 150 + b"\x00",
         HEAD + b"\x08\x01\x01t\x01" + b"\x75\x01" * 150 + b"\x7e\x00",
         HEAD + b"\x08\x01\x01t\x01\x7d" + b"\x80" * 9 + b"\x01\x00",
-        HEAD + b"\x07\x01\x01t\x05\x01h\x00",
+        HEAD + b"\x07\x01\x01t\x07\x00",
         b"\x02" + HEAD[1:] + b"\x00\x01" + HEAD[1:] + b"\x00\x02\x00",
         b"\x00\x01\x07\x01\xff\xff\xff\xff\x0f\x01",
         "text",

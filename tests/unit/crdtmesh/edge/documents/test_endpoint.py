@@ -10,7 +10,7 @@ from aiohttp import ClientWebSocketResponse, WSServerHandshakeError, web
 from aiohttp.test_utils import TestClient, TestServer
 
 from crdtmesh.edge.access import Access
-from crdtmesh.edge.documents import endpoint, messages, reconnect_throttle, session
+from crdtmesh.edge.documents import endpoint, messages, reconnect_throttle
 from crdtmesh.edge.documents.documents import NotOpened
 from crdtmesh.edge.documents.encoding import pack_text
 from crdtmesh.edge.http_api.routes import NoRoutes
@@ -22,7 +22,7 @@ class Documents:
     """A fake document registry that fails to open any document."""
 
     def __init__(self) -> None:
-        self.error: Exception = ImportError("No module named 'pycrdt'")
+        self.error: Exception = NotOpened("too many")
 
     async def join(self, *_: object) -> None:
         raise self.error
@@ -50,15 +50,6 @@ async def connect(documents: Documents) -> AsyncIterator[Connect]:
 def keeps_nobody(monkeypatch: pytest.MonkeyPatch) -> None:
     """Makes the endpoint close rejected connections immediately."""
     monkeypatch.setattr(reconnect_throttle, "HOLD_S", 0.0)
-
-
-async def test_node_without_the_library_says_what_to_install(connect: Connect) -> None:
-    socket = await connect("/mesh/y/notes/a")
-
-    assert messages.denied(session.NO_LIBRARY, is_keyed=False) == await socket.receive_bytes()
-    end = await socket.receive()
-    assert (1011, session.NO_LIBRARY) == (end.data, end.extra)
-    assert "pip install 'crdtmesh[text]'" in session.NO_LIBRARY
 
 
 async def test_hocuspocus_provider_gets_errors_per_document_and_stays_connected(
@@ -122,6 +113,4 @@ async def test_refused_editors_are_kept_up_to_a_bound_and_more_of_them_get_no_co
     assert not kept.closed
 
     # An authorized client is admitted.
-    assert (
-        messages.denied(session.NO_LIBRARY, is_keyed=False) == await (await connect("/mesh/y/notes/a")).receive_bytes()
-    )
+    assert messages.denied("too many", is_keyed=False) == await (await connect("/mesh/y/notes/a")).receive_bytes()

@@ -11,7 +11,7 @@ import pytest
 from pycrdt import Doc, Text
 
 from crdtmesh.crdts.core.values import PlainValue
-from crdtmesh.crdts.yjs.library.document import Document
+from crdtmesh.crdts.yjs.yjs_copy import Document
 from crdtmesh.edge.documents import messages
 from crdtmesh.edge.documents.open_document import BATCH_BYTES_MAX, GONE, OpenDocument
 from crdtmesh.edge.documents.participant import FORBIDDEN, RESET, Participant

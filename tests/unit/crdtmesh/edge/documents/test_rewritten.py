@@ -7,7 +7,7 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 from crdtmesh.crdts import Y_DOCUMENT, Operation, ReplicaTable, State
-from crdtmesh.crdts.yjs.library.document import Document
+from crdtmesh.crdts.yjs.yjs_copy import Document
 from crdtmesh.edge.documents.open_document import OpenDocument
 from crdtmesh.edge.documents.participant import FORBIDDEN, Participant
 from crdtmesh.edge.documents.write_batcher import WriteBatcher

@@ -12,8 +12,8 @@ import pytest
 from pycrdt import Doc, Text
 
 from crdtmesh.crdts import Y_DOCUMENT, Operation
-from crdtmesh.crdts.yjs.library.document import Document
 from crdtmesh.crdts.yjs.y_document import news
+from crdtmesh.crdts.yjs.yjs_copy import Document
 from crdtmesh.crdts.yjs.yjs_reader import STRING
 from crdtmesh.crdts.yjs.yjs_updates import Block, Update, pack
 from crdtmesh.engine.ports import Hooks
