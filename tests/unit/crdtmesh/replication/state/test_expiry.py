@@ -517,6 +517,41 @@ def test_ttl_of_zero_clears_the_expiry() -> None:
     assert [("milk",)] * 2 == mesh.values(LIST)
 
 
+@pytest.mark.parametrize("operations", [[add("milk")], []], ids=["write", "touch"])
+@pytest.mark.parametrize("wait_s", [1, 30], ids=["time ahead", "time passed"])
+def test_ttl_of_zero_outlives_a_concurrent_expiry_time(operations: list[Operation], wait_s: int) -> None:
+    mesh = connected("a", "b")
+    mesh.disconnect("a", "b")
+    put(mesh, "b", "old", 10)
+    pass_by(mesh, wait_s)
+    put(mesh, "a", "milk", None)
+    mesh["a"].replica.apply(Update(LIST, operations, ttl_ms=NO_EXPIRY_MS), wall_ms=mesh.wall_ms)
+    mesh.connect_all()
+    for _ in range(3):
+        pass_by(mesh, 20)
+    assert [("milk", "old")] * 2 == [tuple(sorted(value or ())) for value in mesh.values(LIST)]
+
+
+def test_later_ttl_replaces_a_ttl_of_zero() -> None:
+    mesh = connected("a")
+    put(mesh, "a", "milk", 0)
+    put(mesh, "a", "bread", 10)
+    mesh.advance(10)
+    assert mesh.value("a", LIST) is None
+
+
+@pytest.mark.parametrize("ttl_ms", [None, NO_EXPIRY_MS])
+@pytest.mark.parametrize("removal", [Operation("clear"), Operation("remove", ("milk",))], ids=lambda each: each.name)
+def test_emptied_entry_leaves_nothing_of_its_ttl_of_zero(removal: Operation, ttl_ms: int | None) -> None:
+    mesh = connected("a", "b")
+    put(mesh, "a", "milk", 0)
+    mesh.drain()
+    mesh["b"].replica.apply(Update(LIST, [removal], ttl_ms=ttl_ms), wall_ms=mesh.wall_ms)
+    mesh.drain()
+    for name in "ab":
+        assert [] == [entry.key for entry in mesh.shard(name, LIST).entries if not entry.is_bottom]
+
+
 def test_clearing_an_absent_expiry_creates_no_event() -> None:
     mesh = connected("a")
     result = mesh["a"].replica.apply(Update(LIST, (), ttl_ms=NO_EXPIRY_MS), wall_ms=mesh.wall_ms)
