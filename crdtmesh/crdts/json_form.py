@@ -11,6 +11,7 @@ import math
 from collections.abc import Mapping
 from typing import TypeAlias, Union
 
+from crdtmesh.common.json_depth import JSON_DEPTH_MAX
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.errors import InvalidValue, shorten
 
@@ -22,18 +23,24 @@ def json_form(value: PlainValue) -> JsonValue:
     """Converts a plain value to a JSON-compatible value.
 
     Raises:
-        InvalidValue: the value is NaN, or is not a plain value.
+        InvalidValue: the value is NaN, is not a plain value, or has more than 256 levels.
     """
+    return _json_form(value, 0)
+
+
+def _json_form(value: PlainValue, depth: int) -> JsonValue:
     if value is None or isinstance(value, str | int):
         return value
     if isinstance(value, float):
         return _number(value)
     if isinstance(value, bytes | bytearray | memoryview):
         return value.hex()
+    if depth >= JSON_DEPTH_MAX:  # compiled code never raises RecursionError, but overflows the stack
+        raise InvalidValue(f"value contains itself, or is nested deeper than {JSON_DEPTH_MAX}")
     if isinstance(value, list | tuple):
-        return [json_form(each) for each in value]
+        return [_json_form(each, depth + 1) for each in value]
     if isinstance(value, Mapping):
-        return {key: json_form(each) for key, each in value.items()}
+        return {key: _json_form(each, depth + 1) for key, each in value.items()}
     raise InvalidValue(f"expected a plain value, got {type(value).__name__}: {shorten(value)}")
 
 

@@ -38,11 +38,20 @@ def revert_two_phase_set(current: Any, wanted: Any, store: Any) -> list[Operatio
 
 def is_same(a: Any, b: Any) -> bool:
     """Compares plain values of any size as their encodings compare: `True`, `1` and `1.0` differ."""
-    if isinstance(a, Mapping) and isinstance(b, Mapping):
-        return len(a) == len(b) and all(key in b and is_same(a[key], b[key]) for key in a)
-    if isinstance(a, list | tuple) and isinstance(b, list | tuple):
-        return len(a) == len(b) and all(map(is_same, a, b))
-    return type(a) is type(b) and bool(a == b)
+    pending = [(a, b)]  # no recursion, because a stored JSON value may have any depth
+    while pending:
+        one, other = pending.pop()
+        if isinstance(one, Mapping) and isinstance(other, Mapping):
+            if one.keys() != other.keys():
+                return False
+            pending.extend([(one[key], other[key]) for key in one])
+        elif isinstance(one, list | tuple) and isinstance(other, list | tuple):
+            if len(one) != len(other):
+                return False
+            pending.extend(zip(one, other, strict=True))
+        elif type(one) is not type(other) or one != other:
+            return False
+    return True
 
 
 def _without(elements: Any, others: Any) -> list[Any]:

@@ -5,6 +5,7 @@ from typing import Final
 
 from crdtmesh.crdts.core.base import Touched
 from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.json.json_places import PLACES_MAX, places_written
 from crdtmesh.replication.agreement.ballots import Ballot
 from crdtmesh.replication.errors import LimitExceeded
 from crdtmesh.replication.levels import Level
@@ -201,3 +202,10 @@ def require_size(update: Update) -> None:
         size += size_of(operations)
     if size > ENTRY_BYTES_MAX:
         raise LimitExceeded(f"an update of at most {ENTRY_BYTES_MAX} bytes expected, {size} found; split it")
+    if update.others:
+        documents = [operations for key, operations in update.parts if key.type_name == "JsonDocument"]
+        places = sum([places_written(operation) for operations in documents for operation in operations])
+        if places > PLACES_MAX:
+            raise LimitExceeded(
+                f"an update of at most {PLACES_MAX} objects, lists and scalars expected, {places} found; split it"
+            )

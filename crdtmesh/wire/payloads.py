@@ -28,10 +28,13 @@ from collections.abc import Iterator
 from contextvars import ContextVar
 from json.decoder import scanstring  # type: ignore[attr-defined]  # undocumented; a test covers it
 from json.encoder import c_make_encoder, encode_basestring  # type: ignore[attr-defined]  # likewise
-from typing import TYPE_CHECKING, Any, Final, Literal
+from typing import TYPE_CHECKING, Any, Final
 
+from crdtmesh.common.json_depth import JSON_DEPTH_MAX
 from crdtmesh.wire.model_floats import check_floats
 from crdtmesh.wire.model_notes import is_model, notes_on
+from crdtmesh.wire.payload_errors import PayloadError as PayloadError  # noqa: PLC0414 - public here
+from crdtmesh.wire.payload_errors import UnreadableAnswer as UnreadableAnswer  # noqa: PLC0414 - likewise
 
 if TYPE_CHECKING:
     from google.protobuf.message import Message
@@ -65,22 +68,6 @@ class _Null:
 
 NULL: Final = _Null()
 """An explicit null argument. None means that there is no argument."""
-
-
-class PayloadError(ValueError):
-    """A value cannot be encoded as a payload, or a payload cannot be decoded. Nothing was sent or changed.
-
-    Attributes:
-        outcome: the same attribute as on call errors, so that a caller can handle both alike.
-    """
-
-    outcome: Literal["not_applied", "unknown"] = "not_applied"
-
-
-class UnreadableAnswer(PayloadError):
-    """The call took effect, but its result cannot be decoded, or is not of the requested class."""
-
-    outcome = "unknown"
 
 
 @contextlib.contextmanager
@@ -336,23 +323,31 @@ def _model_traits(kind: Any) -> tuple[bool, bool]:
 
 def _reads_its_aliases(schema: Any) -> bool:
     """Whether each field in a Pydantic core schema, at any depth, has the same alias for writing and for reading."""
-    if isinstance(schema, list | tuple):
-        return all(_reads_its_aliases(item) for item in schema)
-    if not isinstance(schema, dict):
-        return True
-    is_field = schema.get("type") in ("model-field", "dataclass-field", "typed-dict-field")
-    if is_field and schema.get("serialization_alias") != schema.get("validation_alias"):
-        return False
-    return all(_reads_its_aliases(item) for item in schema.values())
+    pending, seen = [schema], set[int]()
+    while pending:
+        part = pending.pop()
+        if not isinstance(part, dict | list | tuple) or id(part) in seen:  # a field's default may contain itself
+            continue
+        seen.add(id(part))
+        if isinstance(part, dict):
+            is_field = part.get("type") in ("model-field", "dataclass-field", "typed-dict-field")
+            if is_field and part.get("serialization_alias") != part.get("validation_alias"):
+                return False
+        pending.extend(part.values() if isinstance(part, dict) else part)
+    return True
 
 
-def _with_text_keys(value: Any) -> Any:
+def _with_text_keys(value: Any, depth: int) -> Any:
     """Returns a copy in which keys such as dates, UUIDs and enum members are strings; the encoder refuses them."""
+    if value is None or isinstance(value, str | int | float):
+        return value
+    if depth >= JSON_DEPTH_MAX:  # compiled code never raises RecursionError, but overflows the stack
+        raise ValueError(f"it contains itself, or has more than {JSON_DEPTH_MAX} levels")
     if isinstance(value, dict):
-        return {_text_key(key): _with_text_keys(item) for key, item in value.items()}
+        return {_text_key(key): _with_text_keys(item, depth + 1) for key, item in value.items()}
     if isinstance(value, list | tuple):
-        return [_with_text_keys(item) for item in value]
-    return value if value is None or isinstance(value, str | int | float) else _with_text_keys(_parts_of(value))
+        return [_with_text_keys(item, depth + 1) for item in value]
+    return _with_text_keys(_parts_of(value), depth + 1)
 
 
 def _text_key(key: Any) -> Any:
@@ -383,7 +378,7 @@ def _encode_json(value: Any) -> str:
         except TypeError as error:
             if not str(error).startswith("keys must be"):
                 raise
-            value = _with_text_keys(value)
+            value = _with_text_keys(value, 0)
     return _encoder.encode(value)
 
 

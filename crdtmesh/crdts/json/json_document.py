@@ -45,6 +45,7 @@ from crdtmesh.crdts.errors import InvalidOperation, shorten
 from crdtmesh.crdts.json.json_codec import read_facts, write_facts
 from crdtmesh.crdts.json.json_edits import Draft, find, find_list, index_in, reach, require_room, steps_of
 from crdtmesh.crdts.json.json_parts import facts_of, keys_in, name_of, replace_part, touched_by
+from crdtmesh.crdts.json.json_places import require_places
 from crdtmesh.crdts.json.json_tree import Fact, Facts, Kind, plain
 
 _Edit: TypeAlias = Callable[["JsonDocument", Facts, Draft, Operation], None]
@@ -74,7 +75,8 @@ class JsonDocument(Divisible):
     - `clear()`: empties the document
 
     A path is a list of keys and indices, such as `["order", "lines", 0, "n"]`, at most 16 steps long; keys have at
-    most 4 KiB. It reads as a dict, with lists as lists. An empty document is not stored.
+    most 4 KiB. It reads as a dict, with lists as lists. An empty document is not stored. A document has at most
+    250,000 objects, lists and scalars, because each takes about 800 bytes of a node's memory.
 
     ```
     $ crdtmesh state update shops/order set '["lines"]' '[]' --type JsonDocument
@@ -198,6 +200,7 @@ class JsonDocument(Divisible):
         an empty document, updating no fields, extending by an empty list and moving to the same index return None.
         """
         require_operation(self.name, operation, self.operations)
+        require_places(store, operation)
         values.encode(tuple(operation.arguments))  # validates the arguments before any dot is allocated
         draft = Draft(mutation)
         _EDITS[operation.name](self, store, draft, operation)

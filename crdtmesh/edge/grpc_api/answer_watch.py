@@ -22,7 +22,7 @@ from typing import Final
 
 import grpc.aio
 
-from crdtmesh.common.call_metadata import QUERY_METADATA
+from crdtmesh.common.call_metadata import QUERY_METADATA, excess_of
 from crdtmesh.edge.adapters.invocations import invocation_from
 from crdtmesh.edge.grpc_api.context import Context
 from crdtmesh.edge.grpc_api.failures import Failed
@@ -65,6 +65,8 @@ class AnswerWatches:
         if request.scheduled_to or getattr(request, "async"):
             message = "a watch waits for its answers; leave out async, scheduled_to"
             raise Failed(ErrorCode.INVALID_REQUEST, message)
+        if excess := excess_of(len(request.metadata)):
+            raise Failed(ErrorCode.INVALID_REQUEST, excess)
         on_open, on_cancel = (_taken(request, name) for name in (ON_OPEN_METADATA, ON_CANCEL_METADATA))
         instances = self._engine.runtime.instances
         asked = invocation_from(request, system=self._system, wall_ms=0, is_exact=True)

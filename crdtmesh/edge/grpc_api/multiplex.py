@@ -16,6 +16,7 @@ from typing import Any, Final, NoReturn
 import grpc
 import grpc.aio
 
+from crdtmesh.common.call_metadata import excess_of
 from crdtmesh.edge.grpc_api.context import CallerContext
 from crdtmesh.edge.grpc_api.heads import NO_HEAD, Head, Heads
 from crdtmesh.edge.grpc_api.pump import Pump
@@ -246,6 +247,8 @@ class _UnaryStream:
         try:
             if handler is None or handler.unary_unary is None:
                 await context.abort(grpc.StatusCode.UNIMPLEMENTED, f"{call.method}: no unary method of this node")
+            if excess := excess_of(len(call.metadata)):
+                await context.abort(grpc.StatusCode.INVALID_ARGUMENT, excess)
             response = handler.response_serializer(await handler.unary_unary(call.request, context))
         except grpc.aio.AbortError:
             self._tell(context.failure)

@@ -10,6 +10,7 @@ import contextlib
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
+from crdtmesh.common.json_depth import deep_json, is_too_deep
 from crdtmesh.common.register_format import LINEARIZABLE_URL, VERSION_BYTES
 from crdtmesh.common.terminal_text import json_text
 
@@ -34,8 +35,16 @@ def plain_json(value: Any) -> Any:
 
     An opaque state (type URL, bytes and tags) is shown like a message in `payload_json`. If it is JSON, it appears as
     `value` next to `@type`. Its tags appear as `@tags`. Maps of opaque states, such as revisions, are converted
-    recursively. A linearizable register's replaced value is shown as that value.
+    recursively. A linearizable register's replaced value is shown as that value. A value that is nested too deeply is
+    shown as the bytes of its JSON.
     """
+    if is_too_deep(value):
+        tags = getattr(value, "tags", None)
+        return PackedMessage(_packed_deep(value) | ({"@tags": tags} if tags else {}))
+    return _plain_json(value)
+
+
+def _plain_json(value: Any) -> Any:
     from crdtmesh.crdts.core.values import decode
     from crdtmesh.crdts.errors import CodecError
     from crdtmesh.crdts.json_form import json_form
@@ -54,7 +63,7 @@ def plain_json(value: Any) -> Any:
             state |= {"@tags": dict(tags)} if tags else {}
             return state
         case Mapping():
-            return {key: plain_json(item) for key, item in value.items()}
+            return {key: _plain_json(item) for key, item in value.items()}
     return json_form(value)
 
 
@@ -72,16 +81,25 @@ def _packed(type_url: str, data: bytes) -> PackedMessage:
     return PackedMessage({"@type": type_url, "base64": base64.b64encode(data).decode()})
 
 
+def _packed_deep(value: Any) -> PackedMessage:
+    from crdtmesh.crdts.json_form import json_form
+    from crdtmesh.wire import payloads
+
+    type_url = getattr(value, "type_url", payloads.JSON_TYPE_URL)
+    return _packed(type_url, payloads.wrap(deep_json(value, json_form).encode()))
+
+
 def payload_json(value: Any, types: DescriptorPool | None = None) -> Any:
     """Converts a result or a topic's message to data that `json.dumps` accepts.
 
     A protobuf message uses the JSON mapping of `Any`: its fields, and its type URL as `@type`. If the message is
     damaged, is nested too deeply or involves an unknown type, its bytes are shown as `base64` instead of its fields.
+    So are the bytes of JSON that is nested too deeply.
     """
     if not hasattr(value, "SerializeToString"):
         from crdtmesh.crdts.json_form import json_form
 
-        return json_form(value)
+        return _packed_deep(value) if is_too_deep(value) else json_form(value)
     from google.protobuf.any_pb2 import Any as AnyMessage
 
     packed = AnyMessage()
@@ -99,9 +117,11 @@ def _opaque_json(type_url: str, data: bytes) -> dict[str, Any]:
 
     if payloads.is_json(type_url):
         try:
-            return {"@type": type_url, "value": payloads.decode(type_url, data)}
+            value = payloads.decode(type_url, data)
         except payloads.PayloadError:
             pass
+        else:
+            return _packed(type_url, data) if is_too_deep(value) else {"@type": type_url, "value": value}
     return _any_json(AnyMessage(type_url=type_url, value=data))
 
 
