@@ -119,6 +119,10 @@ tracing.not_heeded
     An OpenTelemetry variable has an unsupported value, so the default applies.
   > Set a supported value, or use a collector that accepts OTLP over HTTP.
 
+tracing.not_started
+    OpenTelemetry rejected one of its variables, so this process exports no spans.
+  > Correct the `OTEL_` variable that the error describes, and restart the node.
+
 tracing.not_installed
     A variable enables tracing, but OpenTelemetry is not installed.
   > `pip install 'crdtmesh[otel]'`.

@@ -65,11 +65,14 @@ def _stays(arguments: Sequence[PlainValue]) -> bool:
 
     An update that empties a value may also remove its key, and the host cannot tell from its copy whether it does.
     """
-    if len(arguments) < 3:
+    at = 0
+    while len(arguments) >= at + 3 and str(arguments[at + 1]) in MIXED_MAPS and arguments[at + 2] == "update":
+        at += 3
+    if len(arguments) < at + 3:
         return False
-    kind, name, rest = str(arguments[1]), str(arguments[2]), arguments[3:]
+    kind, name, rest = str(arguments[at + 1]), str(arguments[at + 2]), arguments[at + 3 :]
     if kind in MIXED_MAPS:
-        return name == "update" and _stays(rest)
+        return False
     return (
         kind not in _UNPREDICTABLE_TYPES
         and name not in _REMOVING_OPERATIONS
