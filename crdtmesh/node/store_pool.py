@@ -37,6 +37,7 @@ from crdtmesh.persistence.sql.store import SqlOptions
 from crdtmesh.replication.log.checkpoint import SHARD_KIND, STEP_KIND
 from crdtmesh.replication.stored_events import StoredEvents
 from crdtmesh.runtime.announcements import is_entry_key
+from crdtmesh.runtime.durable.absences import PARTINGS_KEY
 
 _LOG: Final = logging.getLogger(__name__)
 
@@ -126,8 +127,8 @@ class StorePool:
 
 
 def _read_contents(options: SqlOptions, row: StoreRow) -> _Contents:
-    # A node withdraws the announcement of its actors while it closes its links. Nobody needs that last update.
-    contents = _Contents(StoredEvents(is_ignored=is_entry_key), [])
+    # Nobody needs a node's last announcement, or its last partings, which the other side of each link has stored too.
+    contents = _Contents(StoredEvents(is_ignored=lambda key: is_entry_key(key) or key == PARTINGS_KEY), [])
     for _, key, data in unheld.read_rows(options, row, {"state": STEP_KIND}):
         if not key.startswith(STEP_KIND):
             break
