@@ -14,7 +14,7 @@ from tests.kinds.actors import RUNS, SYSTEM, Called
 from tests.kinds.table import FAMILIES
 
 PERIOD_S = 600
-TTL_S = 2 * PERIOD_S - 0.5
+TTL_S = 2 * PERIOD_S - 1  # an instance that began in the first second ends before the second occurrence
 """Ends just before an occurrence, because a turn that is running at the expiry would store the state again."""
 
 WAYS_OUT = {

@@ -4,7 +4,7 @@ from contextlib import closing
 
 import pytest
 
-from crdtmesh.node.actors.announcer import Announcer
+from crdtmesh.node.members.version_check import VersionCheck
 from crdtmesh.replication.outputs import EntryKey
 from simulations.checks.history import progress
 from simulations.clients.history import Call, Outcome
@@ -13,9 +13,14 @@ from simulations.runs.plan import RunPlan, WorkloadPlan
 from simulations.runs.run import Run
 
 
+@pytest.fixture(autouse=True)
+def unknown_member(monkeypatch):
+    begin = VersionCheck.begin
+    monkeypatch.setattr(VersionCheck, "begin", lambda check, *_, **__: begin(check, None, {"n0": None}, is_empty=False))
+
+
 @pytest.mark.parametrize(("crashes", "outcome"), [(False, Outcome.OK), (True, Outcome.FAILED)])
-def test_call_during_a_start_is_made_after_it_or_fails_with_the_process(monkeypatch, crashes, outcome):
-    monkeypatch.setattr(Announcer, "may_have_unsupported_member", lambda _: True)
+def test_call_during_a_start_is_made_after_it_or_fails_with_the_process(crashes, outcome):
     with closing(Run(RunPlan(seed=1, nodes=3, faulty_ns=0, workload=WorkloadPlan(clients=0)))) as mesh:
         cluster = mesh.cluster
         mesh.start()
@@ -36,8 +41,7 @@ def test_call_during_a_start_is_made_after_it_or_fails_with_the_process(monkeypa
         assert [] == progress(cluster.history, ())
 
 
-def test_suspicion_during_a_start_is_recorded(monkeypatch):
-    monkeypatch.setattr(Announcer, "may_have_unsupported_member", lambda _: True)
+def test_suspicion_during_a_start_is_recorded():
     with closing(Run(RunPlan(seed=1, nodes=2, faulty_ns=0, workload=WorkloadPlan(clients=0)))) as mesh:
         mesh.start()
         mesh.advance(0.5)
