@@ -22,6 +22,7 @@ from typing import Final
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.edge.grpc_api.cluster import MajorityMissing, MemberAlive
 from crdtmesh.edge.grpc_api.failures import Failed
+from crdtmesh.engine.catch_up import until
 from crdtmesh.engine.engine import Engine, wall_clock_ms
 from crdtmesh.engine.ports import CommitLost, LevelUnreached
 from crdtmesh.node import views
@@ -34,6 +35,7 @@ from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.levels import MAJORITY, MESH_SYSTEM, voters_key
 from crdtmesh.runtime.announcements import entry_key
 from crdtmesh.runtime.errors import ErrorCode, Outcome
+from crdtmesh.runtime.registry.standing.rules import Basis, Rule
 from gossip import GossipError
 
 Lacking = Callable[[], Awaitable[Mapping[str, int]]]
@@ -108,6 +110,8 @@ async def leave(
     if lacking is not None and await handed_over(lacking, heirs(voters, peers), linked=linked):
         _offer_runs(removals)
     await _await_voter_status(voters, peers)
+    # A node that is behind has no vote, and cannot read from a majority. The wait ends if the transfer stalls.
+    await until(lambda: removals.engine.woken().standing.rule(Basis.QUEUES) is not Rule.WAIT)
     removals.engine.runtime.depart()
     await spread(removals.engine)
     voters.leave()
