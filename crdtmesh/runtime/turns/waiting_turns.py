@@ -2,7 +2,7 @@
 
 from crdtmesh.common.call_metadata import WAITING_METADATA
 from crdtmesh.common.nested_calls import JOB_TURN_PREFIX
-from crdtmesh.runtime.messages import CallFailure
+from crdtmesh.runtime.messages import CallExtra, CallFailure
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.records import Turn
 
@@ -13,6 +13,12 @@ def waiting_turn(kernel: Kernel, waiting: str) -> Turn | None:
     if run != kernel.replica.replica_id.hex() or not (number.isascii() and number.isdecimal() and len(number) < 19):
         return None
     return kernel.live.get(int(number))
+
+
+def is_awaited(kernel: Kernel, extra: CallExtra | None) -> bool:
+    """Whether a turn of this node waits for a call, directly or through other nested calls."""
+    chain = "" if extra is None else extra.metadata.get(WAITING_METADATA, "")
+    return any(waiting_turn(kernel, each) is not None for each in chain.split())
 
 
 def with_ended_work(kernel: Kernel, turn: Turn, failure: CallFailure) -> CallFailure:
