@@ -8,9 +8,7 @@ from crdtmesh.edge.grpc_api.entry_changes import ChangesView, ChangeView
 from crdtmesh.engine.engine import Engine
 from crdtmesh.node.views import named_entry
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.replica import Replica
-from crdtmesh.runtime.announcements import ANNOUNCEMENT_TYPE, is_entry_key
-from crdtmesh.runtime.definition import MESH_SYSTEM
+from crdtmesh.runtime.announcements import writer_names
 from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.turns import revisions
 from crdtmesh.runtime.turns.results import Cause
@@ -30,7 +28,7 @@ async def changes_of(engine: Engine, key: EntryKey, count: int, *, system: str) 
     """
     replica = engine.replica
     named = named_entry(engine, key, system=system)
-    names = _runs(replica)
+    names = writer_names(replica)
     changes = []
     for change in replica.changes(named, count or COUNT_DEFAULT):
         nodes = [names.get(run, run.hex()[:_RUN_DIGITS]) for run in change.replica_ids]
@@ -50,17 +48,4 @@ async def changes_of(engine: Engine, key: EntryKey, count: int, *, system: str) 
     kept: Any = None if aside is None else aside.value()
     found = ChangesView(key=named, changes=changes, revisions=revisions.all_of(kept))
     await engine.committed()
-    return found
-
-
-def _runs(replica: Replica) -> dict[bytes, str]:
-    """Returns node names by replica id.
-
-    They come from the entries in which nodes announce their actors, because each node writes only its own entry.
-    """
-    found = {}
-    for key in filter(is_entry_key, replica.ungrouped(MESH_SYSTEM, ANNOUNCEMENT_TYPE)):
-        for writer in replica.explain(key).writers:
-            if writer.live_count:
-                found[writer.replica_id] = key.key
     return found

@@ -115,7 +115,11 @@ func missingResult(action string, result any) error {
 }
 
 func decodeResult(action, typeURL string, payload []byte, result any) error {
-	if err := decodePayload(typeURL, payload, result); err != nil {
+	decode := decodePayload
+	if typeURL == stateType {
+		decode = decodeState
+	}
+	if err := decode(typeURL, payload, result); err != nil {
 		return maybeApplied("unreadable_answer", "%s was done, but its answer can't be read: %v", action, err)
 	}
 	return nil

@@ -7,11 +7,14 @@ import (
 
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
+
+	"example.com/crdtmesh/internal/wire"
 )
 
 const (
 	jsonType  = "type.googleapis.com/spawn.JSONType"
 	bytesType = "type.googleapis.com/google.protobuf.BytesValue"
+	stateType = "type.googleapis.com/crdtmesh.v1.Value"
 )
 
 // encodePayload returns the type URL and bytes of an argument or result. nil is no payload, []byte and protobuf
@@ -67,6 +70,20 @@ func decodePayload(typeURL string, payload []byte, target any) error {
 		}
 	}
 	return fmt.Errorf("expected a %v, got a %s", reflect.TypeOf(target).Elem(), name)
+}
+
+// decodeState decodes the value of a CRDT, which the built-in action get has sent, as [As] does.
+func decodeState(_ string, payload []byte, target any) error {
+	var value wire.Value
+	if err := proto.Unmarshal(payload, &value); err != nil {
+		return err
+	}
+	state, place := fromData(value.GetData()), reflect.ValueOf(target).Elem()
+	if state != nil && reflect.TypeOf(state).AssignableTo(place.Type()) {
+		place.Set(reflect.ValueOf(state))
+		return nil
+	}
+	return readStored(state, place)
 }
 
 func typeNameOf(typeURL string) string { return typeURL[strings.LastIndexByte(typeURL, '/')+1:] }

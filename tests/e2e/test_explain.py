@@ -22,7 +22,7 @@ async def test_two_nodes_explain_one_entry_alike_and_each_knows_its_own_replica_
 
         assert await eventually(alike)
         found = await client.explain("test", "stock")
-        assert {"a", ""} == {writer.node for writer in found.writers}
+        assert {"a", "b"} == {writer.node for writer in found.writers}
         assert {1} == {writer.last for writer in found.writers}
 
     told = (await crdtmesh("state", "explain", "test/stock", "--format", "json", endpoint=b.grpc)).json()

@@ -15,11 +15,12 @@ from typing import Final
 
 from google.protobuf.message import DecodeError
 
+from crdtmesh.common.call_metadata import STATE_VALUE
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import CrdtError, InvalidOperation
 from crdtmesh.edge.adapters.invocations import has_delay, invocation_from, payload_from, templates_of
 from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.runtime.messages import NOOP_URL, STATE_VALUE, CallExtra, Operations, StateUpdate, TurnEffects
+from crdtmesh.runtime.messages import NOOP_URL, CallExtra, Operations, StateUpdate, TurnEffects
 from crdtmesh.runtime.state.opaque_state import NO_STATE, OpaqueState
 from crdtmesh.runtime.workflow import Broadcast, Route, RouteKind, Workflow
 from crdtmesh.wire import values

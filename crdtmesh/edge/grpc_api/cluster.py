@@ -94,6 +94,9 @@ class ClusterView(Protocol):
             CommitLost: this node's disk failed.
         """
 
+    def writer_names(self) -> Mapping[bytes, str]:
+        """Returns node names by replica id, for the members' recent runs."""
+
     async def changes(self, key: EntryKey, count: int) -> ChangesView:
         """Returns up to `count` recent changes of an entry; 0 selects the default count.
 
@@ -168,7 +171,7 @@ class ClusterServicer(cluster_pb2_grpc.ClusterServicer):
         refuse_private(key.system, key.key)
         node = await self._node(context)
         found, theirs = await node.explain(EntryKey(key.system, key.key, key.type), request.peer)
-        names = {found.own_replica_id: node.name}
+        names = {**node.writer_names(), found.own_replica_id: node.name}
         if theirs is not None:
             names[theirs.own_replica_id] = request.peer
         response = _explanation_to_proto(found, node.name, names)

@@ -16,13 +16,13 @@ def encode_result(result: Any) -> tuple[str, bytes]:
         return payloads.encode(result)
     except payloads.PayloadError as error:
         try:
-            listed = _with_lists(result)
+            listed = with_lists(result)
         except RecursionError:  # the result contains itself
             raise error from None
     return payloads.encode(listed)
 
 
-def _with_lists(value: Any) -> Any:
+def with_lists(value: Any) -> Any:
     """Returns a copy with lists for sets. They are sorted, because a set's order differs between processes."""
     if isinstance(value, set | frozenset):
         try:
@@ -30,5 +30,5 @@ def _with_lists(value: Any) -> Any:
         except TypeError:  # the elements have different types
             value = sorted(value, key=repr)
     if isinstance(value, dict):
-        return {key: _with_lists(item) for key, item in value.items()}
-    return [_with_lists(item) for item in value] if isinstance(value, list | tuple) else value
+        return {key: with_lists(item) for key, item in value.items()}
+    return [with_lists(item) for item in value] if isinstance(value, list | tuple) else value

@@ -4,14 +4,18 @@
  */
 
 import { setMaxListeners } from 'node:events'
-import { create } from '@bufbuild/protobuf'
+import { create, fromBinary } from '@bufbuild/protobuf'
 import { TIMER_MS_MAX } from './durations.js'
 import { failureOf, MeshError, notApplied } from './errors.js'
 import { type ActorName, Handles } from './handles.js'
 import { decodeConverted, encodePayload } from './payloads.js'
+import { readerValue } from './values.js'
 import { warnOnce } from './warnings.js'
 import { type CallBatch, CallBatchSchema, CallExtraSchema, type ReplyBatch } from './wire/crdtmesh/v1/actors_pb.js'
-import { ErrorCode, Outcome } from './wire/crdtmesh/v1/values_pb.js'
+import { ErrorCode, Outcome, ValueSchema } from './wire/crdtmesh/v1/values_pb.js'
+
+/** The type in which the built-in action `get` sends the value of a CRDT. */
+const STATE_TYPE = 'type.googleapis.com/crdtmesh.v1.Value'
 
 /** How long after a deadline the client still waits for the node's reply, because the node knows the outcome. */
 const GRACE_MS = 250
@@ -249,6 +253,7 @@ export function encodeArgument(action: string, argument: unknown): [typeUrl: str
 /** Decodes the reply to a call. Throws a MeshError. */
 export function decodeResult(action: string, typeUrl: string, payload: Uint8Array): unknown {
   try {
+    if (typeUrl === STATE_TYPE) return readerValue(fromBinary(ValueSchema, payload))
     return decodeConverted(typeUrl, payload)
   } catch (reason) {
     const message = `${action} was done, but its answer can't be read: ${(reason as Error).message}`

@@ -2,11 +2,13 @@
 import assert from 'node:assert/strict'
 import { getEventListeners } from 'node:events'
 import { test } from 'node:test'
+import { create, toBinary } from '@bufbuild/protobuf'
 import { connect } from 'crdtmesh'
-import { Calls } from '../dist/calls.js'
+import { Calls, decodeResult } from '../dist/calls.js'
 import { Connection } from '../dist/connection.js'
+import { toData } from '../dist/values.js'
 import { Tickets } from '../dist/wire/crdtmesh/v1/tickets_pb.js'
-import { ErrorCode, Outcome } from '../dist/wire/crdtmesh/v1/values_pb.js'
+import { ErrorCode, Outcome, ValueSchema } from '../dist/wire/crdtmesh/v1/values_pb.js'
 
 const code = (promise) =>
   promise.then(
@@ -58,4 +60,9 @@ test('a call whose write a stopping node refused is not resent, because its hand
   ]
   calls.receive({ bindings: [], id: [], missingResults: [], failures })
   assert.equal(await result, 'storage_failed')
+})
+
+test('the built-in get returns the value of a CRDT', () => {
+  const payload = toBinary(ValueSchema, create(ValueSchema, { type: 'PNCounter', data: toData(5) }))
+  assert.equal(decodeResult('get', 'type.googleapis.com/crdtmesh.v1.Value', payload), 5)
 })

@@ -2,11 +2,12 @@ from typing import Any
 
 import pytest
 
+from crdtmesh.common.call_metadata import STATE_VALUE
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import InvalidOperation
 from crdtmesh.edge.adapters.turn_messages import STATE_MUTATIONS, BadAnswer, decode_answer, encode_turn
 from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.runtime.messages import NOOP_URL, STATE_VALUE, CallExtra, StateUpdate, TurnEffects
+from crdtmesh.runtime.messages import NOOP_URL, CallExtra, StateUpdate, TurnEffects
 from crdtmesh.runtime.state.opaque_state import NO_STATE, OpaqueState
 from crdtmesh.runtime.workflow import Broadcast, Route, RouteKind
 from crdtmesh.wire import values

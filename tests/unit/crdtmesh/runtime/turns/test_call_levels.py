@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import json
 
+from crdtmesh.common.call_metadata import STATE_VALUE
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.levels import parse_level
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import ErrorCode, Outcome
-from crdtmesh.runtime.messages import STATE_CHANGED, STATE_VALUE, CallExtra
+from crdtmesh.runtime.messages import STATE_CHANGED, CallExtra
 from tests.unit.crdtmesh.runtime.mesh import LIST_KEY, SHOP, STOCK, STOCK_KEY, SYSTEM, Node, definition
 
 MAJORITY = parse_level("majority")

@@ -4,11 +4,12 @@ import json
 
 import pytest
 
+from crdtmesh.common.call_metadata import STATE_VALUE
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.errors import InvalidOperation
 from crdtmesh.runtime.errors import ErrorCode, Outcome
-from crdtmesh.runtime.messages import NO_PAYLOAD, STATE_CHANGED, STATE_UNCHANGED, STATE_VALUE, StateUpdate
+from crdtmesh.runtime.messages import NO_PAYLOAD, STATE_CHANGED, STATE_UNCHANGED, StateUpdate
 from tests.unit.crdtmesh.runtime.mesh import (
     ECHO,
     LIST,
