@@ -255,7 +255,8 @@ turn.failed
   > Fix the handler.
 
 turn.retried_call
-    A retried handler made a nested write with another argument, which ran, or with the same one, which was skipped.
+    A retried handler made a nested write with another argument, which ran. Or its write was skipped, because an earlier
+    attempt had made it with the same argument, or with one that differs only in a clock reading.
   > If that is not intended, name the call with `operation_id=`, or declare `Retry(repeat_calls=True)`.
 
 turn.stray_operations
@@ -290,18 +291,10 @@ actor.rate_ignored
     An action with a rate limit runs as a call, a message or a schedule. A rate limits only jobs.
   > Submit the action as a job, or remove its rate.
 
-actor.nested_event_write
-    A projection's handler wrote through `ctx.actor`. If its event is retried after ten minutes, it writes again.
-  > Use `ctx.effect(..., keep=True)`, which is committed with the event.
-
 actor.topic_moved
     A release has moved a topic, but some waiting messages stay with the old method, `action`. The topic now has several
     methods, or the messages name their method or were stored without their topic.
   > Check the actor's state. Let the old method handle that topic's messages until its backlog is empty.
-
-actor.level_unknown
-    A direct update did not wait for its actor's declared level, because this node has no host of it, and lacks voters.
-  > If such an update should fail instead, pass `write=` with it.
 
 actor.turn_held
     A one-way turn has blocked its actor for a call's default timeout. Its durable work waits for this node to join.
@@ -321,8 +314,8 @@ actor.expiry_stopped
   > If that was a mistake, give all hosts the ttl. Each instance then expires again from its next change.
 
 actor.effects_dropped
-    `init` or `resolve` has requested calls or messages, which do not run.
-  > Declare the actor with `init_effects=True`, or request them in another action.
+    `init` or `resolve` of a Spawn host has requested calls or messages, which do not run.
+  > Request them in another action.
 
 actor.given_up
     A handler hung: it did not end long after its deadline. Its turn was abandoned and the actor starts again. This is

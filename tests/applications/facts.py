@@ -128,10 +128,11 @@ class Facts:
         first_s, last_s = self.runs[0].started_s, self.runs[-1].started_s
         if self.origin.unit in self.history.forced:
             return True
-        if any(run.unit != self.unit and first_s <= run.ended_s <= last_s for run in self.deletions):
+        is_deleted = any(run.unit != self.unit and first_s <= run.ended_s <= last_s for run in self.deletions)
+        if is_deleted and last_s - first_s > _WINDOW_S - _MARGIN_S:
             return True
         expires = self.actor.ttl_s and last_s - first_s > self.actor.ttl_s - _MARGIN_S
-        if self.call.by == "event" or self.origin.is_task:
+        if self.origin.call.by == "event" or self.origin.is_task:
             return bool(expires) and self.actor.kind not in SINGLE_WRITERS
         others = [run for run in self.neighbours if run.unit != self.unit and first_s <= run.ended_s <= last_s]
         other_ids = len(others) + self.call.times - 1  # each equal call of a turn has an id of its own

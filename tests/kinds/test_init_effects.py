@@ -1,11 +1,12 @@
-"""The effects of `init` and `resolve` run only with `init_effects=True`."""
+"""The effects of `init` and `resolve` run with `init_effects=True`, and otherwise fail the actor's calls."""
 
 import contextlib
 
 import pytest
 
 from crdtmesh.sdk import CallError, Context, action
-from tests.kinds.shop import booked, shop, simulate, wait
+from crdtmesh.wire.gen.crdtmesh.v1.cluster_pb2 import StatusRequest
+from tests.kinds.shop import booked, deploy, shop, simulate, wait
 
 pytestmark = pytest.mark.slow
 
@@ -67,26 +68,58 @@ def test_effects_of_resolve_run():
     assert ["refund ann"] == simulate(system, scenario, count=3)
 
 
+def test_undeclared_effect_of_resolve_fails_the_calls_and_loses_no_write():
+    def release(is_declared):
+        system, _ = shop()
+
+        @system.actor("cart", state=dict, placement="available", write="local", init_effects=is_declared)
+        class Cart:
+            @action
+            def put(self, ctx: Context, item: str) -> None:
+                ctx.state[item] = 1
+
+            @action
+            def resolve(self, ctx: Context, other: dict) -> None:
+                ctx.state.update(other)
+                ctx.effect("account", "book", "merged", keep=True)
+
+        return system
+
+    async def scenario(cluster):
+        client = cluster.client("n1")
+        cluster.partition("n3")
+        await wait(15)
+        await client.invoke("shop", "cart", "put", "tea")
+        await cluster.client("n3").invoke("shop", "cart", "put", "jam")
+        await cluster.recover()
+        for pause in (30, 0):
+            await wait(pause)
+            with pytest.raises(CallError, match="init_effects"):
+                await client.invoke("shop", "cart", "put", "rum")
+        statuses = [await cluster.client(node).unary("Cluster.Status", StatusRequest(), None) for node in cluster.names]
+        assert any("action resolve" in each for status in statuses for each in status.warnings)
+        await deploy(cluster, **{node: release(True) for node in cluster.names})
+        await client.invoke("shop", "cart", "put", "rum")
+        assert ["jam", "rum", "tea"] == sorted(await client.invoke("shop", "cart", "get"))
+        return await booked(cluster)
+
+    assert ["merged"] == simulate(release(False), scenario, count=3)
+
+
 @pytest.mark.parametrize("name", ["init", "setup"])
-def test_init_action_that_an_install_script_calls_pays_once(name):
-    # Would be broken by running the effects of the init action by default, even only if it changes the state.
+def test_init_action_that_an_install_script_calls_may_have_effects(name):
+    # Would be broken by failing every turn of an action with such a name.
     system, _ = shop()
 
     @system.actor("tenant", state=dict)
     class Tenant:
         @action(name=name)
-        def prepare(self, ctx: Context) -> None:
-            ctx.state.setdefault("plan", "free")
-            ctx.effect("account", "book", "bonus", keep=True)
-
-        @action
-        def plan(self, ctx: Context) -> str:
-            return ctx.state["plan"]
+        def prepare(self, ctx: Context, plan: str = "") -> None:
+            if plan:
+                ctx.effect("account", "book", plan, keep=True)
 
     async def scenario(cluster):
-        for called in ("plan", name, "plan"):
-            await cluster.client().invoke("shop", "tenant", called)
-            await cluster.advance("1m")
+        await cluster.client().invoke("shop", "tenant", name, "gold")
         return await booked(cluster)
 
-    assert ["bonus"] == simulate(system, scenario)
+    assert ["gold"] == simulate(system, scenario)

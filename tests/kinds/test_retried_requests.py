@@ -257,10 +257,10 @@ class Parcel(BaseModel):
     tags: set[str]
 
 
-@pytest.mark.parametrize("forms", [(3.0, 3), (Parcel(tags={"a"}), {"tags": ["a"]})])
-def test_named_call_is_applied_once_in_any_form(forms):
-    """The second form is what a Go or TypeScript host would send. Without a name, it is another call."""
-    assert [1, 2] == [len(nested_calls(forms, name)) for name in ("weight", "")]
+@pytest.mark.parametrize(("forms", "unnamed_count"), [((3.0, 3), 1), ((Parcel(tags={"a"}), {"tags": ["a"]}), 2)])
+def test_named_call_is_applied_once_in_any_form(forms, unnamed_count):
+    """The second form is what a TypeScript host would send. Without a name, an object is not the same as a dict."""
+    assert [1, unnamed_count] == [len(nested_calls(forms, name)) for name in ("weight", "")]
 
 
 @pytest.mark.parametrize("culprit", ["the job", "a power cut"])

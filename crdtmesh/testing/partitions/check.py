@@ -45,7 +45,8 @@ def check_actor(  # noqa: PLR0913 - options by name
     """Asserts an invariant of an actor with CRDT state after random calls, partitions and clock skews.
 
     Each history has up to 16 steps on new `Replicas`, with a check after each call. Call this from a synchronous test.
-    If a handler raises an exception other than a refusal or a `ValueError`, it warns with the history.
+    If a handler raises an exception other than a refusal or a `ValueError`, it warns with the history. It also warns if
+    a second run of a history makes a nested write with another argument, such as a random id.
 
     Args:
         system: the system under test.
@@ -88,6 +89,12 @@ def check_actor(  # noqa: PLR0913 - options by name
         history = textwrap.indent("\n    ".join([opening, *lines]), "    ")
         message = f"a call of {crash.action} raised {crash.exception.__name__} after this history:\n\n{history}"
         warnings.warn(message, stacklevel=2)
+    for action, called in sorted(search.varying.items()):
+        message = (
+            f"a second run of {action} wrote to {called} with another argument, so a retry would skip or repeat a "
+            "write that differs; derive the argument from the call, or name it with ctx.actor(..., operation_id=...)"
+        )
+        warnings.warn(message, stacklevel=2)
     search.coverage.report()
 
 
@@ -97,11 +104,14 @@ class _Search:
     Attributes:
         coverage: the actions that have succeeded.
         crashes: for each kind of unexpected exception, the lines of the first history that met it.
+        varying: for each action whose nested write has differed between two runs, what it has called.
     """
 
     def __init__(self, histories: SearchStrategy[Plan], run: Callable[[Plan], Story], examples: int, seed: int) -> None:
         self.coverage = _Coverage()
         self.crashes: dict[Crash, list[str]] = {}
+        self.varying: dict[str, str] = {}
+        self._repeated: set[tuple[str, str]] = set()
         self._histories = histories
         self._run = run
         self._settings = search_settings(examples, shrink=True)
@@ -131,7 +141,20 @@ class _Search:
             self.coverage.record(story.calls)
             story.calls.clear()  # their results can be large
             self.crashes = story.crashes | self.crashes
+            self._compare_runs(plan, story)
+            story.nested_writes.clear()
         return self._stories[key]
+
+    def _compare_runs(self, plan: Plan, story: Story) -> None:
+        """Runs a history again if it is the first in which an action writes to some actor."""
+        pairs = {(action, write.called) for action, writes in story.nested_writes for write in writes}
+        if pairs <= self._repeated:
+            return
+        self._repeated |= pairs
+        for (action, first), (_, second) in zip(story.nested_writes, self._run(plan).nested_writes, strict=False):
+            if changed := [write for write in first if write not in second]:
+                self.varying.setdefault(action, changed[0].called)
+                return  # the later calls may differ only because the state does
 
 
 def _opening(actor: type, name: str, count: int) -> str:

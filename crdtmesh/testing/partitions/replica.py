@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import time
 from datetime import UTC, datetime
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
+from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.crdts import ReplicaTable
 from crdtmesh.sdk.actors.opaque import OpaqueType
 from crdtmesh.sdk.actors.system import System
 from crdtmesh.sdk.errors import error_for
+from crdtmesh.sdk.host import likeness
 from crdtmesh.sdk.transport.refs import ActorRef
 from crdtmesh.testing.actor_states import ReplicatedStates
 from crdtmesh.testing.actors import ActorTestKit, Asked
@@ -39,17 +42,27 @@ class Timeline:
         self.pause_ms = CALL_MS
 
 
+class NestedWrite(NamedTuple):
+    """A nested call without a name that has changed a state. `argument` is reduced as for its likeness."""
+
+    called: str
+    argument: str
+
+
 class ReplicaKit(ActorTestKit):
     """Runs the calls at one replica. It records all effects, and does not enter the system's lifespan.
 
     Attributes:
         states: the CRDTs of all actors that have been called here, or that an exchange has brought.
         skew_ms: how far this replica's clock is ahead.
+        nested_writes: in the order in which they were applied.
     """
 
     def __init__(self, system: System, name: str, table: ReplicaTable, replica_id: bytes, timeline: Timeline) -> None:
         super().__init__(system, node_name=name)
         self.skew_ms = 0
+        self.nested_writes: list[NestedWrite] = []
+        self._began_s = time.time()
         self._timeline = timeline
         self._states = self.states = ReplicatedStates(table, replica_id, self.wall_ms)
 
@@ -78,6 +91,13 @@ class ReplicaKit(ActorTestKit):
         if isinstance(self._system.actors[resolved.parent or resolved.name].state, OpaqueType):
             raise error_for("invalid_request", f"{resolved} has single-writer state; {USE_THE_KIT}", "not_applied")
         return resolved
+
+    def _apply(self, turn: int, actor: ActorRef, mutations: bytes) -> None:
+        super()._apply(turn, actor, mutations)
+        call = self._calls.get(turn)
+        if mutations and call is not None and call.caller is not None and OPERATION_METADATA not in call.metadata:
+            reduced = likeness.reduce(payloads.decode(*call.argument), [(self._began_s, time.time())])
+            self.nested_writes.append(NestedWrite(f"{call.action} of {actor}", reduced.text))
 
     def _effect(self, request: protocol_pb2.InvocationRequest, cause: object) -> None:
         argument = payloads.decode(request.value.type_url, request.value.value)

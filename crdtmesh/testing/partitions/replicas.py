@@ -17,7 +17,7 @@ from crdtmesh.sdk.names import nearest
 from crdtmesh.sdk.transport.refs import ActorRef
 from crdtmesh.testing.actor_states import ReplicatedStates
 from crdtmesh.testing.actors import Asked
-from crdtmesh.testing.partitions.replica import USE_THE_KIT, ReplicaKit, Timeline
+from crdtmesh.testing.partitions.replica import USE_THE_KIT, NestedWrite, ReplicaKit, Timeline
 
 A = TypeVar("A")
 
@@ -128,6 +128,11 @@ class Replicas(Generic[A]):
         if replica not in self._kits:
             raise ValueError(f"no replica {replica!r:.64}; {nearest(str(replica), self.names)}")
         return self._kits[replica]
+
+
+def nested_writes_at(replicas: Replicas[Any], replica: str) -> list[NestedWrite]:
+    """Returns the nested writes that one replica has applied so far."""
+    return replicas._kit(replica).nested_writes
 
 
 def replica_names(count: int) -> tuple[str, ...]:

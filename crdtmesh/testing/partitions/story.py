@@ -19,7 +19,8 @@ from crdtmesh.sdk.actors.type_hints import init_aliases, pydantic_fields
 from crdtmesh.sdk.errors import CallError, HandlerError
 from crdtmesh.sdk.host.turn_logs import collected_failures
 from crdtmesh.testing.actors import Asked
-from crdtmesh.testing.partitions.replicas import START, Replicas
+from crdtmesh.testing.partitions.replica import NestedWrite
+from crdtmesh.testing.partitions.replicas import START, Replicas, nested_writes_at
 from crdtmesh.testing.partitions.steps import CallStep, Exchange, Plan, as_sent
 from crdtmesh.wire.model_notes import children_of, is_model, notes_on
 
@@ -71,6 +72,7 @@ class Story:
         is_violation: the invariant does not hold after the last call.
         error: the exception that the invariant raised then, if any.
         crashes: for each kind of unexpected exception, the lines up to the first call that met it.
+        nested_writes: the action and the nested writes of each call that has made some.
     """
 
     def __init__(self) -> None:
@@ -79,6 +81,7 @@ class Story:
         self.is_violation = False
         self.error: Exception | None = None
         self.crashes: dict[Crash, list[str]] = {}
+        self.nested_writes: list[tuple[str, list[NestedWrite]]] = []
 
     def add(self, call: Call, text: str, exceptions: Sequence[BaseException]) -> None:
         """Records a call, the statement that made it, and the exceptions of its handlers."""
@@ -121,8 +124,12 @@ async def play(
             if step.pause_s is not None:
                 replicas.next_call_after(step.pause_s)
                 story.lines.append(f"replicas.next_call_after({_duration(step.pause_s)})")
+            writes = nested_writes_at(replicas, step.replica)
+            writes.clear()
             with collected_failures() as exceptions:
                 call, text = await _call(replicas, step, actions[step.action])
+            if writes:
+                story.nested_writes.append((step.action, list(writes)))
             story.add(call, text, exceptions)
             story.judge(invariant, replicas.merged())
             if story.is_violation:

@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 
+from crdtmesh.sdk import CallTimeout
 from crdtmesh.sdk.entries.json_values import plain_json
 from tests.applications.machines import simulate
 from tests.kinds.behind.states import other, shop, timed
@@ -69,21 +70,21 @@ def test_direct_update_of_a_majority_actor_survives_its_node(how):
 
 
 @pytest.mark.parametrize("offline_s", [0, 60])
-def test_node_without_a_host_still_updates_offline(offline_s):
-    """Wrong: demanding the announced level."""
-
+def test_node_without_a_host_updates_offline_only_at_a_level_of_its_own(offline_s):
     async def scenario(cluster):
         cluster.restart("n1", other)
         await cluster.advance(15)
         cluster.partition("n1")
         await cluster.advance(offline_s)
-        _, took_s = await timed(cluster.client("n1").set("shop", "audit", timeout=1).add("paid"))
-        assert not offline_s or took_s < 0.1
+        with pytest.raises(CallTimeout, match="actor shop/audit declares the level majority"):
+            await cluster.client("n1").set("shop", "audit", timeout=1).add("paid")
+        _, took_s = await timed(cluster.client("n1").set("shop", "audit", write="local").add("paid"))
+        assert took_s < 0.1
 
     simulate(scenario, shop)
 
 
-def test_single_writer_state_waits_for_the_announced_level_and_falls_back_to_a_majority():
+def test_single_writer_state_requires_the_announced_level():
     async def scenario(cluster):
         await cluster.client("n2").invoke("shop", "safe", "add", "first")
         cluster.restart("n1", other)
@@ -91,11 +92,8 @@ def test_single_writer_state_waits_for_the_announced_level_and_falls_back_to_a_m
         safe = cluster.client("n1").register("shop", "safe", timeout=2)
         await safe.set({"warm": 1})
         cluster.pause("n3", 10)
-        _, took_s = await timed(safe.set({"second": 1}))
-        assert 0.5 < took_s < 1.5
-        await cluster.wait(4)
-        _, took_s = await timed(safe.set({"third": 1}))
-        assert took_s < 0.5
+        with pytest.raises(CallTimeout, match="actor shop/safe declares the level all"):
+            await safe.set({"second": 1})
 
     simulate(scenario, shop)
 

@@ -26,6 +26,7 @@ from contextlib import suppress
 from struct import Struct
 from typing import Final, NamedTuple
 
+from crdtmesh.common.call_metadata import EVENT_ID_PREFIX
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
@@ -48,8 +49,6 @@ PLACES_MARK: Final = f"{SEPARATOR}places{SEPARATOR}"
 """Marks the entries that hold a projection's offsets. Their keys are the key of the state, this mark, and a suffix."""
 
 PLACE_TYPE: Final = "MaxRegister"
-
-_ID_PREFIX: Final = "\x1fevent"
 
 _HEAD: Final = Struct(">QQ")
 """The header of a projection's embedded offsets.
@@ -85,12 +84,12 @@ class EventDelivery(NamedTuple):
     @property
     def operation_id(self) -> str:
         """The operation id of the call that delivers the event."""
-        return ":".join((_ID_PREFIX, self.source.hex(), *(f"{number:x}" for number in self[1:])))
+        return ":".join((EVENT_ID_PREFIX, self.source.hex(), *(f"{number:x}" for number in self[1:])))
 
 
 def delivery_in(operation_id: str) -> EventDelivery | None:
     """Parses the operation id of an event delivery. Returns None for other operation ids."""
-    if not operation_id.startswith(_ID_PREFIX):
+    if not operation_id.startswith(EVENT_ID_PREFIX):
         return None
     try:
         _, source, life, before, place, ballot = operation_id.split(":")
@@ -101,7 +100,7 @@ def delivery_in(operation_id: str) -> EventDelivery | None:
 
 def source_prefix(operation_id: str) -> str:
     """Returns the start of a delivery's operation id, which all deliveries of its source and handler share."""
-    return operation_id[: len(_ID_PREFIX) + 1 + 2 * SOURCE_BYTES]
+    return operation_id[: len(EVENT_ID_PREFIX) + 1 + 2 * SOURCE_BYTES]
 
 
 def offset_in(replica: Replica, state: EntryKey, places: bytes, source: bytes, life: int) -> tuple[int | None, bool]:

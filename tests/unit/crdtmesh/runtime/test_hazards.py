@@ -2,13 +2,12 @@
 
 import pytest
 
-from crdtmesh.common.levels import MAJORITY
 from crdtmesh.runtime.hazards import Hazard, HazardMet
 from crdtmesh.runtime.messages import ONE_WAY_TIMEOUT_MS, TurnEffects
 from crdtmesh.runtime.registry.standing.rules import Join
 from crdtmesh.runtime.workflow import Broadcast, Workflow
 from tests.unit.crdtmesh.runtime.durable.test_durable_messages import SHOP, keeping
-from tests.unit.crdtmesh.runtime.mesh import ECHO, STOCK, STOCK_KEY, TYPE_URL, Node, definition, link_voters
+from tests.unit.crdtmesh.runtime.mesh import ECHO, TYPE_URL
 
 
 def hazards(node):
@@ -33,18 +32,4 @@ def test_incomplete_node_warns_if_a_held_turn_outlasts_the_default_timeout(timeo
     assert [] == hazards(node)
     for _ in range(14):
         node.advance(5_000)
-    assert warnings == hazards(node)
-
-
-@pytest.mark.parametrize(("is_linked", "warnings"), [(False, [Hazard.LEVEL_UNKNOWN]), (True, [])])
-def test_direct_update_warns_if_it_cannot_wait_for_the_level_that_a_peer_declares(is_linked, warnings):
-    node, peer = Node("a"), Node("b")
-    peer.connect(definition(STOCK, "PNCounter", write_level=MAJORITY))
-    link_voters(node, peer)
-    if not is_linked:
-        node.runtime.peer_down("b")
-
-    assert node.runtime.declared_level([(STOCK_KEY._replace(key="plain"), ())]) is None
-    assert is_linked == (node.runtime.declared_level([(STOCK_KEY, ())]) is not None)
-    node.advance(1)
     assert warnings == hazards(node)

@@ -122,16 +122,15 @@ async def test_skipped_route_is_logged_and_repeat_calls_applies_it(route, repeat
 
 
 @pytest.mark.parametrize(("called", "name"), [("target", "run"), ("front", "forwarding")])
-async def test_nested_write_of_an_event_is_logged_once_and_a_read_never(called, name, caplog):
+async def test_failing_event_keeps_its_first_result_and_says_so(called, name, caplog):
     system = with_front_actor()
 
     @system.actor("target", state=dict)
-    class Stock:
+    class Quota:
         @action
         def run(self, ctx: Context, item: str) -> int:
-            if item != "nothing":
-                ctx.state[item] = 1
-            return len(ctx.state)
+            ctx.state["asked"] = ctx.state.get("asked", 0) + 1
+            return ctx.state["asked"]
 
     @system.actor("orders", state=dict, history="1d")
     class Orders:
@@ -144,16 +143,14 @@ async def test_nested_write_of_an_event_is_logged_once_and_a_read_never(called, 
         @follows("orders", from_start=True)
         async def ship(self, ctx: Context, item: str) -> None:
             await getattr(ctx.actor("shop", called), name)(item)
+            raise ConnectionError("the quota is used up")
 
-    async def warnings_after(*items):
-        for item in items:
-            await kit.invoke("shop", "orders", "place", item)
-        await kit.settle()
-        return [record.fields for record in caplog.records if record.msg == "actor.nested_event_write"]
+    async with ActorTestKit.running(system, timeout=120) as kit:
+        await kit.invoke("shop", "orders", "place", "tea")
+        await kit.advance("25m")
 
-    async with ActorTestKit.running(system) as kit:
-        assert [] == await warnings_after("nothing")
-        [warning] = await warnings_after("tea", "jam")
-
-    assert "shop/shipping" == warning["actor"]
-    assert "ctx.effect(..., keep=True)" in warning["detail"]
+        assert {"asked": 1} == await kit.invoke("shop", "target", "get")
+    first, *_, last = [str(record.fields) for record in caplog.records if record.msg == "call.failed"]
+    assert "ctx.client" not in first
+    assert f"first result of {name!r} of actor shop/{called}" in last
+    assert "call through ctx.client" in last

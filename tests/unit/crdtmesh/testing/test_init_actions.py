@@ -1,11 +1,9 @@
 """The init action in combination with other features."""
 
-from unittest.mock import patch
 
 import pytest
 
-from crdtmesh.observability import logs
-from crdtmesh.sdk import Context, System, action, follows
+from crdtmesh.sdk import CallError, Context, System, action, follows
 from crdtmesh.testing import ActorTestKit, simulated
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 
@@ -63,20 +61,22 @@ class Lease:
 
 @pytest.mark.parametrize(("name", "parent"), [("lease", ""), ("ann", "lease")])
 @simulated(system, count=1, seeds=1)
-async def test_dropped_effects_of_init_are_logged(cluster, name, parent):
-    with patch.object(logs, "event") as log:
-        await cluster.client().invoke("shop", name, "sign", parent=parent)
-        await cluster.advance("1s")
+async def test_undeclared_effects_of_init_fail_each_call(cluster, name, parent):
+    for pause in (0, 2, 60):
+        await cluster.advance(pause)
+        with pytest.raises(CallError, match="init_effects=True"):
+            await cluster.client().invoke("shop", name, "sign", parent=parent)
 
-    events = [call.args[2] for call in log.call_args_list]
-    assert 1 == events.count("actor.effects_dropped")
-    assert "call.failed" not in events
+    assert {} == await cluster.client().invoke("shop", "till", "get")
 
 
-async def test_plain_kit_warns_that_a_node_drops_the_effects_of_init(caplog):
-    await ActorTestKit(system).actor(Lease, "ann").sign()
+async def test_plain_kit_fails_each_call_after_undeclared_effects_of_init():
+    kit = ActorTestKit(system)
+    for _ in range(2):
+        with pytest.raises(CallError, match="init_effects=True"):
+            await kit.actor(Lease, "ann").sign()
 
-    assert "a node drops the effects of init of lease" in caplog.text
+    assert [] == kit.asked
 
 
 def with_init_effects(greetings):

@@ -269,12 +269,12 @@ def shipping(taken, outages, *, is_durable):
     return system
 
 
-@pytest.mark.parametrize(("is_durable", "outage"), [(False, "5m"), (True, "25m")])
-async def test_stuck_event_writes_once_within_the_window_and_always_by_a_durable_call(is_durable, outage):
+@pytest.mark.parametrize("is_durable", [False, True])
+async def test_event_that_is_stuck_beyond_the_window_writes_once(is_durable):
     taken, outages = Counter(), ["mail"]
     async with ActorTestKit.running(shipping(taken, outages, is_durable=is_durable), timeout=120) as kit:
         await kit.invoke("shop", "order", "sell", "milk")
-        await kit.advance(outage)
+        await kit.advance("25m")
         outages.clear()
         await kit.advance("1m")
 

@@ -1,6 +1,8 @@
 """The options `setup` and `thorough` of `check_actor`, its warnings, and stories with any alias."""
 
 import sys
+import time
+import uuid
 import warnings
 from datetime import date, timedelta
 from decimal import Decimal
@@ -216,3 +218,30 @@ def test_story_replays_with_any_alias(record):
 def test_pause_cannot_be_negative():
     with pytest.raises(ValueError, match="no negative duration"):
         Replicas(system, Visits).next_call_after(-1)
+
+
+@pytest.mark.parametrize(
+    ("make", "name", "count"),
+    [(uuid.uuid4, "", 1), (uuid.uuid4, "log", 0), (lambda: "tea", "", 0), (time.time, "", 0)],
+    ids=["random", "named", "constant", "clock"],
+)
+def test_nested_write_that_differs_in_a_second_run_warns(make, name, count):
+    shop = System("shop")
+
+    @shop.actor("journal", state=GCounter)
+    class Journal:
+        @action
+        def log(self, ctx: Context[GCounter], entry) -> None:
+            ctx.state.increment(1)
+
+    @shop.actor("till", state=GCounter)
+    class Till:
+        @action
+        async def sell(self, ctx: Context[GCounter]) -> None:
+            await ctx.actor("shop", "journal", operation_id=name).log(make())
+
+    with warnings.catch_warnings(record=True) as caught:
+        warnings.simplefilter("always")
+        check_actor(shop, Till, lambda state, calls: True, examples=5)
+
+    assert count == sum("a second run of sell wrote to log of shop/journal" in str(each.message) for each in caught)
