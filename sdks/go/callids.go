@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 )
@@ -29,10 +30,25 @@ const (
 	separator = "\x1f"
 	// familyChars is the length of the prefix that the IDs of one task's calls of one action share.
 	familyChars = 12
+	// likenessChars and slotChars are the lengths of the hashes by which a target compares a call with earlier attempts.
+	likenessChars = 16
+	slotChars     = 8
+
+	eventIDPrefix = "\x1fevent"
 )
 
-// callID is the identity of a nested call: the first three values of nestedMetadata.
-type callID struct{ id, earlierID, retryPosition string }
+// callID is the identity of a nested call, and has the values of nestedMetadata that differ between a turn's calls.
+type callID struct {
+	id, earlierID, retryPosition   string
+	strictness                     string // "1" if it is strict, "2" if the call that its turn serves is, or else ""
+	dropped, likeness, slot, basis string
+}
+
+// servedCall describes the nested call that a turn serves.
+type servedCall struct {
+	callID
+	isCommand, isOfJob bool
+}
 
 // namedRequest is what a named call has in common with the handler's retries of it.
 type namedRequest struct {
@@ -66,8 +82,12 @@ func (t *Turn) identify(next *call, argument any, isCommand bool) (ended func(er
 func (t *Turn) describe(next *call, id callID, isCommand bool) {
 	next.metadata[operationMetadata] = id.id
 	next.metadata[nestedMetadata] = strings.Join([]string{id.id, id.earlierID, id.retryPosition, digit(isCommand), digit(t.isOfJob())}, ",")
-	if isStrict, dropped := id.retryPosition != "0" && t.isStrict(), t.ignored.hash(); isStrict || dropped != "" {
-		next.metadata[nestedMetadata] += ",0," + digit(isStrict) + "," + dropped
+	hasHashes := id.slot != "" || id.basis != ""
+	if hasHashes || id.strictness != "" || id.dropped != "" {
+		next.metadata[nestedMetadata] += ",0," + cmp.Or(id.strictness, "0") + "," + id.dropped
+	}
+	if hasHashes {
+		next.metadata[nestedMetadata] += "," + id.likeness + "," + id.slot + "," + id.basis
 	}
 }
 
@@ -114,26 +134,112 @@ func (t *Turn) recordOutcome(request namedRequest, id callID, isRetry bool, err 
 // nextID counts a call that is not the handler's retry of another, and derives its identity.
 func (t *Turn) nextID(next *call, argument any, name string) callID {
 	if t.OperationID() == "" { // no later attempt of the turn can be recognized
-		return callID{digest(rand.Text()), "", "0"}
+		return callID{id: digest(rand.Text()), retryPosition: "0"}
 	}
 	scope, hasScope := t.metadata[scopeMetadata]
 	prefix := t.idPrefix(next.actor, next.action)
 	family := digest(prefix, scope)
 	position := t.countCall(family)
-	id, earlierID, retryPosition := digest(prefix, position), "", "0"
+	made := callID{id: digest(prefix, position), retryPosition: "0", dropped: t.ignored.hash()}
 	if hasScope || name != "" {
 		same := digest(family, "name", name)
 		if name == "" {
 			same = digest(family, fingerprint(argument, next.typeURL, t.ignored.putBack(next.typeURL, next.payload)))
 		}
-		earlierID = id
-		id = family[:familyChars] + digest(same, t.countCall(same))[familyChars:]
-		// Work that lacks a field may have begun on the other release, and a restart may have reset its attempts.
-		if name == "" && (t.Attempt() > 1 || t.isStrict()) {
-			retryPosition = position
-		}
+		made.earlierID = made.id
+		made.id = family[:familyChars] + digest(same, t.countCall(same))[familyChars:]
 	}
-	return callID{id, earlierID, retryPosition}
+	if !hasScope {
+		if name == "" {
+			made.basis = t.basis(argument, next)
+		}
+		step := strings.TrimPrefix(prefix, t.OperationID()+separator) + separator + position
+		return t.inheriting(made, step, argument, next)
+	}
+	made.slot = digest(family, position)[:slotChars]
+	if name != "" {
+		return made
+	}
+	// Work that lacks a field may have begun on the other release, and a restart may have reset its attempts.
+	if t.Attempt() > 1 || t.isStrict() {
+		made.retryPosition = position
+	}
+	if t.isStrict() {
+		made.strictness = "1"
+	}
+	if len(t.ignored.dropped) == 0 { // without a field, two different requests could look alike
+		made.likeness = t.likeness(family, position, argument, next)
+	}
+	return made
+}
+
+// likeness returns the hash that a task's call shares with its other forms. Calls without a clock reading are counted.
+func (t *Turn) likeness(family, position string, argument any, next *call) string {
+	reduced, hasClock := reducedArgument(argument, next, t.began, time.Now())
+	if reduced == "" {
+		return ""
+	}
+	alike := digest(family, "like", reduced)
+	if hasClock {
+		return alike[:likenessChars] + position
+	}
+	return digest(alike, t.countCall(alike))[:likenessChars]
+}
+
+// basis returns the hashes of a turn's opaque state and of a call's masked argument, or "".
+//
+// A turn that may be a read has none, because its retry may rightly find a later state. Nor has a projection's event.
+func (t *Turn) basis(argument any, next *call) string {
+	origin, isNested := t.served()
+	_, isRoute := t.metadata["crdtmesh.nested-route"]
+	_, isQuery := t.metadata["crdtmesh.query"]
+	if !t.hasOpaque || isRoute || isQuery || isNested && !origin.isCommand || strings.HasPrefix(t.OperationID(), eventIDPrefix) {
+		return ""
+	}
+	masked := maskedArgument(argument, next)
+	if masked == "" {
+		return ""
+	}
+	return fmt.Sprintf("%.4x", sha256.Sum256(t.storedState)) + digest(masked)[:slotChars]
+}
+
+// inheriting adds the hashes that a call derives from the nested call that its turn serves, if there is one.
+func (t *Turn) inheriting(made callID, step string, argument any, next *call) callID {
+	origin, isNested := t.served()
+	if !isNested {
+		return made
+	}
+	made.dropped = origin.dropped
+	if origin.strictness == "1" || origin.strictness == "2" {
+		made.strictness = "2"
+	}
+	if made.earlierID == "" { // it has no name
+		made.basis = cmp.Or(made.basis, origin.basis)
+	}
+	if origin.slot == "" {
+		return made
+	}
+	made.slot = digest(origin.slot, step)[:slotChars]
+	if len(origin.likeness) < likenessChars {
+		return made
+	}
+	alike := digest(origin.likeness[:likenessChars], step)[:likenessChars]
+	if position := origin.likeness[likenessChars:]; position == "" {
+		made.likeness = alike
+	} else if masked := maskedArgument(argument, next); masked != "" {
+		// The time may be all that the task sends, while this turn chooses another row for each call.
+		made.likeness = digest(alike, masked)[:likenessChars] + position
+	}
+	return made
+}
+
+// served returns the nested call that this turn serves, if it is one.
+func (t *Turn) served() (origin servedCall, isNested bool) {
+	values := strings.Split(t.metadata[nestedMetadata], ",")
+	origin.isCommand, origin.isOfJob = at(values, 3) == "1", at(values, 4) == "1"
+	origin.strictness, origin.dropped = at(values, 6), at(values, 7)
+	origin.likeness, origin.slot, origin.basis = at(values, 8), at(values, 9), at(values, 10)
+	return origin, len(values) >= 4 && values[0] == t.OperationID()
 }
 
 // idPrefix identifies this turn and a called action, by stored names, which a rename does not change.
@@ -151,8 +257,8 @@ func (t *Turn) idPrefix(target actorName, action string) string {
 
 // isOfJob reports whether this turn is a job, or was called by one. Its calls' IDs must then last until the job ends.
 func (t *Turn) isOfJob() bool {
-	origin := strings.Split(t.metadata[nestedMetadata], ",")
-	return t.metadata[scopeMetadata] != "" || origin[0] == t.OperationID() && at(origin, 4) == "1"
+	origin, isNested := t.served()
+	return t.metadata[scopeMetadata] != "" || isNested && origin.isOfJob
 }
 
 // countCall returns the number of this turn's calls with a key, including the present call.

@@ -28,13 +28,13 @@ func TestIgnoredFieldIsDroppedAndKeepsTheIDsOfRequests(t *testing.T) {
 	oldCall, oldJob := requests(&read)
 	expectEqual(t, newJob, oldJob)
 	expectEqual(t, newCall[0], oldCall[0])
-	expectEqual(t, "0,1,1", strings.Join(newCall[2:], ","))
-	expectEqual(t, "1,1,1,0,1,"+digest("[0].Tip", "[1].Tip")[:8], strings.Join(oldCall[2:], ","))
+	expectEqual(t, "0,1,1,0,0,", strings.Join(newCall[2:8], ","))
+	expectEqual(t, "1,1,1,0,1,"+digest("[0].Tip", "[1].Tip")[:8]+",", strings.Join(oldCall[2:9], ","))
 }
 
 func TestCallsAreStrictAfterAnAttemptThatMayHaveLackedAField(t *testing.T) {
 	turn := Turn{metadata: map[string]string{operationMetadata: "job", scopeMetadata: "job", strictMetadata: "1"}, turns: &turns{}}
 	next := call{metadata: map[string]string{}}
 	turn.identify(&next, nil, true)
-	expectEqual(t, "1,1,1,0,1,", strings.SplitN(next.metadata[nestedMetadata], ",", 3)[2])
+	expectEqual(t, "1,1,1,0,1,", strings.Join(strings.Split(next.metadata[nestedMetadata], ",")[2:8], ","))
 }

@@ -4,8 +4,9 @@ import "fmt"
 
 const initEffectsTag = "crdtmesh.init-effects"
 
-// InitEffects makes the node run the calls, jobs and messages that the init action and "resolve" request. By default
-// they are dropped, as in Spawn. The init action runs at each activation, and two nodes may resolve the same conflict.
+// InitEffects makes the node run the calls, jobs and messages that the init action and "resolve" request. Without
+// it, such a request fails the actor's calls. The init action runs at each activation, and two nodes may resolve the
+// same conflict.
 func (a *ActorType[S]) InitEffects() *ActorType[S] {
 	a.initEffects = true
 	return a

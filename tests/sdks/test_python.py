@@ -11,7 +11,7 @@ from google.protobuf import json_format
 from crdtmesh.sdk import JsonDocument
 from crdtmesh.sdk.host.state_changes import decode_change
 from crdtmesh.wire.gen.crdtmesh.v1.actors_pb2 import StateUpdate
-from tests.sdks import document_vectors, nested_vectors, vectors
+from tests.sdks import document_vectors, likeness_vectors, nested_vectors, vectors
 from tests.sdks.driver import passes
 
 
@@ -33,6 +33,7 @@ def test_the_python_sdk_applies_the_document_vectors() -> None:
 
 def test_ids_of_nested_calls_have_not_changed() -> None:
     assert nested_vectors.FILE.read_text() == nested_vectors.text()
+    assert likeness_vectors.FILE.read_text() == likeness_vectors.text()
 
 
 async def test_the_python_sdk_passes_every_case(tmp_path: Path) -> None:

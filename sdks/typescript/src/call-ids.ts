@@ -6,6 +6,7 @@ import { createHash, randomUUID } from 'node:crypto'
 import { inAscii, MeshError } from './errors.js'
 import type { ActorName } from './handles.js'
 import { toText } from './json.js'
+import { masked, reduced } from './likeness.js'
 import { decodePayload } from './payloads.js'
 import { isObject } from './releases.js'
 
@@ -16,9 +17,30 @@ const SEPARATOR = '\x1f'
 /** The length of the prefix that the ids of one task's calls of one action share. */
 const FAMILY_CHARS = 12
 const DROPPED_CHARS = 8
+/** The lengths of the hashes by which a target compares a call with earlier attempts. */
+const LIKENESS_CHARS = 16
+const SLOT_CHARS = 8
+
+const EVENT_ID_PREFIX = '\x1fevent'
 
 type Strings = Readonly<Record<string, string>>
 type Payload = [typeUrl: string, payload: Uint8Array]
+
+/** The values of `crdtmesh.nested` from the seventh on. `strictness` is 2 if the call that its turn serves is strict. */
+interface Hashes {
+  strictness: number
+  dropped: string
+  likeness: string
+  slot: string
+  basis: string
+}
+
+/** How an attempt began. */
+export interface AttemptStart {
+  atMs: number
+  /** The JSON of the turn's opaque state, which is empty if none is stored; `undefined` for any other kind of state. */
+  state?: (() => Uint8Array) | undefined
+}
 
 /** The ids of the nested calls of one attempt. */
 export class CallIds {
@@ -30,6 +52,10 @@ export class CallIds {
   /** This attempt or an earlier one may lack a field, so their calls may have other arguments. */
   readonly #isStrict: boolean
   readonly #dropped: string
+  /** The nested call that this turn serves. */
+  readonly #origin: Hashes | undefined
+  /** The first half of a basis; empty if this turn's calls have none of their own. */
+  readonly #state: string
   readonly #counts = new Map<string, number>()
   /**
    * The metadata of the calls that are in doubt, for each named request. There are several only if equal calls have
@@ -47,6 +73,7 @@ export class CallIds {
     repeatsCalls: boolean,
     private readonly aliases: Strings,
     dropped: string[] = [],
+    private readonly start: AttemptStart = { atMs: Date.now() },
   ) {
     const { system, name, parent } = this.#stored(self)
     // Without an operation id no later attempt can be recognized, so the ids are random.
@@ -54,8 +81,14 @@ export class CallIds {
     const raised = metadata[RAISED_METADATA]
     if (repeatsCalls && raised !== undefined) this.#turn.push(raised)
     this.#scope = metadata['crdtmesh.scope']
-    const [ownId, , , , isOfJob] = metadata['crdtmesh.nested']?.split(',') ?? []
+    const [ownId, , , isCommand, isOfJob, , ...hashes] = metadata['crdtmesh.nested']?.split(',') ?? []
+    this.#origin = ownId === operationId ? parseHashes(hashes) : undefined
     this.#isOfJob = Boolean(this.#scope) || (ownId === operationId && isOfJob === '1')
+    // The retry of a read may rightly find a later state, and a refusal would stop a projection.
+    const mayRead =
+      'crdtmesh.nested-route' in metadata || 'crdtmesh.query' in metadata || (this.#origin && isCommand !== '1')
+    const isExempt = mayRead || operationId.startsWith(EVENT_ID_PREFIX)
+    this.#state = start.state && !isExempt ? sha256(start.state()).slice(0, SLOT_CHARS) : ''
     this.#isStrict = dropped.length > 0 || 'crdtmesh.strict' in metadata
     this.#dropped = dropped.length ? digest(dropped.join(SEPARATOR)).slice(0, DROPPED_CHARS) : ''
     this.#isRetry = attempt > 1 || this.#isStrict // a restart may have reset the attempts
@@ -100,19 +133,38 @@ export class CallIds {
     const family = digest(...prefix, this.#scope ?? '')
     const position = this.#count(family)
     const byPosition = digest(...prefix, position)
-    if (this.#scope === undefined && !callName) return this.#metadata(byPosition, '', 0)
+    const hashes = { strictness: 0, dropped: this.#dropped, likeness: '', slot: '', basis: '' }
+    if (this.#scope === undefined) {
+      const text = this.#state && !callName && masked(argument)
+      if (text) hashes.basis = this.#state + digest(text).slice(0, SLOT_CHARS)
+      if (this.#origin) inherit(hashes, this.#origin, [...prefix.slice(1), position], argument, callName)
+      if (!callName) return this.#metadata(byPosition, '', 0, hashes)
+    } else {
+      hashes.slot = digest(family, position).slice(0, SLOT_CHARS)
+      hashes.strictness = Number(this.#isStrict && !callName)
+      // Without a field, two different requests could look alike.
+      if (!callName && !this.#dropped) hashes.likeness = this.#likeness(family, position, argument)
+    }
     const same = callName ? digest(family, 'name', callName) : digest(family, fingerprint(argument))
     const id = family.slice(0, FAMILY_CHARS) + digest(same, this.#count(same)).slice(FAMILY_CHARS)
-    return this.#metadata(id, byPosition, this.#isRetry && !callName ? position : 0)
+    return this.#metadata(id, byPosition, this.#isRetry && !callName ? position : 0, hashes)
   }
 
-  #metadata(id: string, earlierId: string, position: number): Strings {
-    const isStrict = this.#isStrict && position > 0
-    const strict = isStrict || this.#dropped ? `,0,${Number(isStrict)},${this.#dropped}` : ''
-    return {
-      'crdtmesh.operation': id,
-      'crdtmesh.nested': `${id},${earlierId},${position},0,${Number(this.#isOfJob)}${strict}`,
-    }
+  /** Returns the hash that a task's call shares with its other forms. Calls without a clock reading are counted. */
+  #likeness(family: string, position: number, argument: Payload): string {
+    const { text, hasClock } = reduced(argument, this.start.atMs, Date.now())
+    if (!text) return ''
+    const alike = digest(family, 'like', text)
+    if (hasClock) return alike.slice(0, LIKENESS_CHARS) + position
+    return digest(alike, this.#count(alike)).slice(0, LIKENESS_CHARS)
+  }
+
+  #metadata(id: string, earlierId: string, position: number, hashes: Hashes): Strings {
+    const { strictness, dropped, likeness, slot, basis } = hashes
+    const values = [id, earlierId, position, 0, Number(this.#isOfJob)]
+    if (strictness || dropped || slot || basis) values.push(0, strictness, dropped)
+    if (slot || basis) values.push(likeness, slot, basis)
+    return { 'crdtmesh.operation': id, 'crdtmesh.nested': values.join() }
   }
 
   #stored({ system, name, parent }: ActorName): ActorName {
@@ -129,6 +181,24 @@ export class CallIds {
     this.#counts.set(key, count)
     return count
   }
+}
+
+function parseHashes([strictness, dropped = '', likeness = '', slot = '', basis = '']: string[]): Hashes {
+  return { strictness: Number(strictness), dropped, likeness, slot, basis }
+}
+
+/** Adds the hashes that a call derives from the nested call that its turn serves. */
+function inherit(hashes: Hashes, origin: Hashes, step: (string | number)[], argument: Payload, callName: string): void {
+  hashes.dropped = origin.dropped
+  hashes.strictness = origin.strictness ? 2 : 0
+  if (!callName) hashes.basis ||= origin.basis
+  hashes.slot = origin.slot && digest(origin.slot, ...step).slice(0, SLOT_CHARS)
+  if (!origin.likeness) return
+  const alike = digest(origin.likeness.slice(0, LIKENESS_CHARS), ...step).slice(0, LIKENESS_CHARS)
+  const position = origin.likeness.slice(LIKENESS_CHARS)
+  // The time may be all that the task sends, while this turn chooses another row for each call.
+  const text = position && masked(argument)
+  hashes.likeness = position ? text && digest(alike, text).slice(0, LIKENESS_CHARS) + position : alike
 }
 
 function sha256(data: string | Uint8Array): string {

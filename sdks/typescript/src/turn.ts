@@ -3,6 +3,7 @@
 import { create } from '@bufbuild/protobuf'
 import type { Hosted } from './actors.js'
 import { identityOf } from './as-given.js'
+import type { AttemptStart } from './call-ids.js'
 import { checkDeletion } from './deletion.js'
 import { failureOf, type MeshError } from './errors.js'
 import { type ActorName, fullName } from './handles.js'
@@ -41,6 +42,7 @@ export interface NestedCallOptions extends Pick<SendTerms, 'template' | 'existin
 
 /** What a host provides to one turn. */
 export interface TurnHost {
+  began(start: AttemptStart): void
   readonly action: string
   readonly nodeName: string
   /** The stored names of renamed actors and actions. */
@@ -176,6 +178,11 @@ export class Turn {
   progress(fraction: number, text = ''): void {
     if (!(fraction >= 0 && fraction <= 1)) throw new RangeError(`expected a fraction from 0 to 1, got ${fraction}`)
     this.tell?.(fraction, text)
+  }
+
+  /** For the host: records the start of the handler, from which its nested calls derive their hashes. */
+  begin(state: AttemptStart['state']): void {
+    this.host?.began({ atMs: Date.now(), state })
   }
 
   /** For the host: aborts `signal`. */

@@ -36,11 +36,11 @@ test('an ignored field is dropped only where it is unknown, and keeps the ids of
   assert.deepEqual(older.read, [{ cents: 5 }, { cents: 7 }])
   assert.equal(older.job, newer.job)
   assert.equal(older.nested[0], newer.nested[0])
-  assert.equal(newer.nested.slice(2).join(), '0,0,1')
-  assert.equal(older.nested.slice(2).join(), '1,0,1,0,1,d470b7f6')
+  assert.equal(newer.nested.slice(2, 8).join(), '0,0,1,0,0,')
+  assert.equal(older.nested.slice(2, 9).join(), '1,0,1,0,1,d470b7f6,')
 })
 
 test('calls are strict after an attempt that may have lacked a field', async () => {
   const newer = await attempt({ cents: {}, tip: {} }, [], { 'crdtmesh.strict': '1' })
-  assert.equal(newer.nested.slice(2).join(), '1,0,1,0,1,')
+  assert.equal(newer.nested.slice(2, 8).join(), '1,0,1,0,1,')
 })

@@ -1,0 +1,202 @@
+package crdtmesh
+
+// This file reduces a nested call's argument to what two attempts of one request have in common, as "Likeness" in
+// sdks/wire.md specifies. The result must never change, because another release may make the retry.
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"math"
+	"math/big"
+	"reflect"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+)
+
+const (
+	clockMask = "\x00clock"
+	classKey  = "\x00class"
+	// clockRounding allows for a program that rounds its reading to whole seconds.
+	clockRounding = time.Second
+)
+
+var (
+	timeText = regexp.MustCompile(`^\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)?$`)
+	// varyingText matches dates, times of day, UUIDs, and the Unix times from 2001 to 2096 in any unit.
+	varyingText = regexp.MustCompile(`\d{4}-\d\d-\d\d|\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[+-]\d\d:\d\d)?` +
+		`|[0-9a-fA-F]{8}(-?[0-9a-fA-F]{4}){3}-?[0-9a-fA-F]{12}|\b[1-3]\d{9}(\d{3}){0,3}(\.\d+)?\b`)
+)
+
+// reducer reduces one argument.
+type reducer struct {
+	first, last  time.Time // a time between these is a clock reading; zero for none
+	namesClasses bool
+
+	hasClock, isIrreducible bool
+}
+
+// reducedArgument returns an argument without its zero fields and the clock readings between two times. The text is
+// empty if the argument has no likeness.
+func reducedArgument(argument any, next *call, began, now time.Time) (text string, hasClock bool) {
+	r := reducer{first: began.Add(-clockRounding), last: now.Add(clockRounding), namesClasses: true}
+	text = r.text(argument, next)
+	return text, r.hasClock
+}
+
+// maskedArgument is like reducedArgument, but also leaves out the names of types, and masks all times and UUIDs.
+func maskedArgument(argument any, next *call) string {
+	return varyingText.ReplaceAllLiteralString(new(reducer).text(argument, next), "*")
+}
+
+func (r *reducer) text(argument any, next *call) string {
+	var reduced any
+	if message, isMessage := argument.(proto.Message); isMessage {
+		reduced = r.message(message.ProtoReflect())
+	} else if isJSON(next.typeURL) {
+		reduced = r.plain(untypedJSON(next.payload), reflect.ValueOf(argument))
+	} else if next.typeURL != "" {
+		return "" // bytes have only one form
+	}
+	if r.isIrreducible {
+		return ""
+	}
+	return canonicalJSON(reduced)
+}
+
+// plain reduces decoded JSON in place. source is the value that it was encoded from, if that is known.
+func (r *reducer) plain(decoded any, source reflect.Value) any {
+	if source = concrete(source); source.IsValid() && hasOwnFormat(source.Type()) {
+		source = reflect.Value{}
+	}
+	switch decoded := decoded.(type) {
+	case string:
+		return r.string(decoded)
+	case json.Number:
+		return r.number(string(decoded))
+	case []any:
+		parts := maps.Collect(partsOf(source))
+		for i, item := range decoded {
+			decoded[i] = r.plain(item, parts[strconv.Itoa(i)])
+		}
+	case map[string]any:
+		parts := maps.Collect(partsOf(source))
+		isClass := source.Kind() == reflect.Struct && source.Type().Name() != ""
+		for key, item := range decoded {
+			if part := parts[key]; isClass && part.IsValid() && part.IsZero() {
+				delete(decoded, key)
+			} else {
+				decoded[key] = r.plain(item, part)
+			}
+		}
+		if isClass && r.namesClasses {
+			decoded[classKey] = source.Type().Name()
+		}
+	}
+	return decoded
+}
+
+func (r *reducer) string(text string) string {
+	if r.last.IsZero() || !timeText.MatchString(text) {
+		return text
+	}
+	iso := text[:10] + "T" + text[11:]
+	// Without a zone, it is either local time or UTC.
+	for _, zone := range []*time.Location{time.UTC, time.Local} {
+		moment, err := time.Parse(time.RFC3339, iso)
+		if err != nil {
+			moment, err = time.ParseInLocation("2006-01-02T15:04:05", iso, zone)
+		}
+		if err == nil && !moment.Before(r.first) && !moment.After(r.last) {
+			r.hasClock = true
+			return clockMask
+		}
+	}
+	return text
+}
+
+// number writes a whole number as an integer, and any other as Python does.
+func (r *reducer) number(text string) any {
+	number, _ := strconv.ParseFloat(text, 64)
+	switch {
+	case r.isReading(number):
+		r.hasClock = true
+		return clockMask
+	case math.IsNaN(number) || math.IsInf(number, 0):
+		r.isIrreducible = true
+		return nil
+	case number != 0 && !strings.ContainsAny(text, ".eE"):
+		return json.Number(text)
+	case number == math.Trunc(number):
+		whole, _ := big.NewFloat(number).Int(nil)
+		return json.Number(whole.String())
+	case math.Abs(number) < 1e-4:
+		return json.Number(strconv.FormatFloat(number, 'e', -1, 64))
+	}
+	return json.Number(strconv.FormatFloat(number, 'f', -1, 64))
+}
+
+func (r *reducer) isReading(number float64) bool {
+	if r.last.IsZero() {
+		return false
+	}
+	first, last := float64(r.first.UnixMicro())/1e6, float64(r.last.UnixMicro())/1e6
+	for _, unit := range [...]float64{1, 1e3, 1e6, 1e9} {
+		if first*unit <= number && number <= last*unit {
+			return true
+		}
+	}
+	return false
+}
+
+// message reduces a protobuf message to the fields that are set, by their numbers.
+func (r *reducer) message(message protoreflect.Message) any {
+	name, declared := string(message.Descriptor().FullName()), message.Descriptor().Fields()
+	if name == "google.protobuf.Timestamp" {
+		nanos := new(big.Int).Mul(big.NewInt(message.Get(declared.ByNumber(1)).Int()), big.NewInt(1e9))
+		return r.number(nanos.Add(nanos, big.NewInt(message.Get(declared.ByNumber(2)).Int())).String())
+	}
+	r.isIrreducible = r.isIrreducible || len(message.GetUnknown()) > 0
+	fields := map[string]any{}
+	for field, value := range message.Range {
+		fields[strconv.Itoa(int(field.Number()))] = r.field(value)
+	}
+	if r.namesClasses {
+		fields[classKey] = name
+	}
+	return fields
+}
+
+func (r *reducer) field(value protoreflect.Value) any {
+	switch value := value.Interface().(type) {
+	case protoreflect.Message:
+		return r.message(value)
+	case protoreflect.List:
+		items := make([]any, value.Len())
+		for i := range items {
+			items[i] = r.field(value.Get(i))
+		}
+		return items
+	case protoreflect.Map:
+		entries := map[string]any{}
+		for key, item := range value.Range {
+			entries[key.String()] = r.field(item)
+		}
+		return entries
+	case string:
+		return r.string(value)
+	case []byte:
+		return fmt.Sprintf("\x00%x", value)
+	case bool:
+		return value
+	case float32:
+		return r.number(fmt.Sprint(float64(value)))
+	default:
+		return r.number(fmt.Sprint(value))
+	}
+}

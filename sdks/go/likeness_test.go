@@ -1,0 +1,88 @@
+package crdtmesh
+
+import (
+	"context"
+	"encoding/json"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/reflect/protoregistry"
+	_ "google.golang.org/protobuf/types/descriptorpb"
+	_ "google.golang.org/protobuf/types/known/structpb"
+	_ "google.golang.org/protobuf/types/known/timestamppb"
+)
+
+func TestArgumentsAreReducedAsInThePythonSDK(t *testing.T) {
+	type Bill struct {
+		Cents float64 `json:"cents"`
+		Tip   int     `json:"tip"`
+	}
+	var vectors []struct {
+		Argument        json.RawMessage
+		Class, Message  string
+		Reduced, Masked string
+		HasClock        bool `json:"has_clock"`
+	}
+	text, _ := os.ReadFile("../conformance/likeness.json")
+	expectEqual(t, nil, json.Unmarshal(text, &vectors))
+	began := time.Unix(1_800_000_000, 0)
+	for _, vector := range vectors {
+		var argument any = vector.Argument
+		if vector.Class != "" {
+			var bills []Bill
+			expectEqual(t, nil, json.Unmarshal(vector.Argument, &bills))
+			argument = bills
+		} else if vector.Message != "" {
+			kind, err := protoregistry.GlobalTypes.FindMessageByName(protoreflect.FullName(vector.Message))
+			expectEqual(t, nil, err)
+			message := kind.New().Interface()
+			expectEqual(t, nil, protojson.Unmarshal(vector.Argument, message))
+			argument = message
+		}
+		var next call
+		next.typeURL, next.payload, _ = encodePayload(argument)
+		reduced, hasClock := reducedArgument(argument, &next, began, began.Add(5*time.Second))
+		expectEqual(t, vector.Reduced, reduced)
+		expectEqual(t, vector.HasClock, hasClock)
+		expectEqual(t, vector.Masked, maskedArgument(argument, &next))
+	}
+}
+
+// sentHashes returns the likeness and the basis of the call that a turn makes with an argument.
+func sentHashes[S State](t *testing.T, actor *TestActor[S], metadata map[string]string) (likeness, basis string) {
+	actor.OnCall = func(call TestCall) (any, error) {
+		fields := strings.Split(call.Metadata[nestedMetadata], ",")
+		likeness, basis = at(fields, 8), at(fields, 10)
+		return nil, nil
+	}
+	_, err := actor.Call(t.Context(), "do", nil, func(chosen *terms) { chosen.metadata = metadata })
+	expectEqual(t, nil, err)
+	return likeness, basis
+}
+
+func TestAttemptsOfAJobShareTheLikenessOfACallWithATimestamp(t *testing.T) {
+	till := NewTestActor("shop", NewActor("till", Stateless).Handle("do", func(ctx context.Context, _ *None) error {
+		return TurnOf(ctx).Call(ctx, TurnOf(ctx).Actor("stock"), "take", time.Now(), nil)
+	}))
+	job := map[string]string{operationMetadata: "job", scopeMetadata: "job"}
+	first, _ := sentHashes(t, till, job)
+	second, _ := sentHashes(t, till, job)
+	expectEqual(t, first, second)
+	expectEqual(t, "1", first[likenessChars:])
+}
+
+func TestBasisOfAStatefulCallHasTheStateAtTheStartOfItsTurn(t *testing.T) {
+	till := NewTestActor("shop", NewActor("till", Own[int]).Handle("do", func(ctx context.Context, state *Opaque[int]) error {
+		state.Value++
+		return TurnOf(ctx).Call(ctx, TurnOf(ctx).Actor("stock"), "take", "tea", nil)
+	}))
+	till.State.Value = 7
+	_, basis := sentHashes(t, till, map[string]string{operationMetadata: "order"})
+	expectEqual(t, digest("7")[:slotChars]+digest(`"tea"`)[:slotChars], basis)
+	_, basis = sentHashes(t, till, map[string]string{operationMetadata: eventIDPrefix + ":1"})
+	expectEqual(t, "", basis)
+}
