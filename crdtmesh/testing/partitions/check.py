@@ -89,9 +89,9 @@ def check_actor(  # noqa: PLR0913 - options by name
         history = textwrap.indent("\n    ".join([opening, *lines]), "    ")
         message = f"a call of {crash.action} raised {crash.exception.__name__} after this history:\n\n{history}"
         warnings.warn(message, stacklevel=2)
-    for action, called in sorted(search.varying.items()):
+    for action, target in sorted(search.varying.items()):
         message = (
-            f"a second run of {action} wrote to {called} with another argument, so a retry would skip or repeat a "
+            f"a second run of {action} wrote to {target} with another argument, so a retry would skip or repeat a "
             "write that differs; derive the argument from the call, or name it with ctx.actor(..., operation_id=...)"
         )
         warnings.warn(message, stacklevel=2)
