@@ -121,6 +121,11 @@ class Facts:
         """How often it may be applied."""
         return max(self.operations, len(self.runs)) if self._may_have_lost_its_id() else self.operations
 
+    @property
+    def has_run_beyond_the_window(self) -> bool:
+        """Whether the deduplication window may have ended between its first and its last run."""
+        return bool(self.runs) and self.runs[-1].started_s - self.runs[0].started_s > _WINDOW_S - _MARGIN_S
+
     def _may_have_lost_its_id(self) -> bool:
         """guides/errors.md, "Idempotent retries", and reference/instance-expiry.md, "What can create it again"."""
         if len(self.runs) < 2:
@@ -129,7 +134,7 @@ class Facts:
         if self.origin.unit in self.history.forced:
             return True
         is_deleted = any(run.unit != self.unit and first_s <= run.ended_s <= last_s for run in self.deletions)
-        if is_deleted and last_s - first_s > _WINDOW_S - _MARGIN_S:
+        if is_deleted and self.has_run_beyond_the_window:
             return True
         expires = self.actor.ttl_s and last_s - first_s > self.actor.ttl_s - _MARGIN_S
         if self.origin.call.by == "event" or self.origin.is_task:
@@ -137,7 +142,7 @@ class Facts:
         others = [run for run in self.neighbours if run.unit != self.unit and first_s <= run.ended_s <= last_s]
         other_ids = len(others) + self.call.times - 1  # each equal call of a turn has an id of its own
         is_displaced = self.application.has_small_limits and other_ids >= SMALL_LIMIT
-        return bool(expires) or is_displaced or last_s - first_s > _WINDOW_S - _MARGIN_S
+        return bool(expires) or is_displaced or self.has_run_beyond_the_window
 
     # --- what must have happened
 

@@ -1,6 +1,5 @@
 """The init action in combination with other features."""
 
-
 import pytest
 
 from crdtmesh.sdk import CallError, Context, System, action, follows
