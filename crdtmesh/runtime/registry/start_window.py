@@ -4,6 +4,9 @@ Only the node can refuse a waiting call as `not_applied`, or let another call pa
 in the node, and not in the host. The host reports how many turns it has started and how long that took, and the node
 keeps about `AHEAD_NS` of such work ahead of it. A handler that blocks the host closes the window. A handler that
 suspends does not, so the number of running turns is not limited.
+
+The window counts turns, and a few quick turns widen it. During a backlog it therefore also closes once the turns in it
+are expected to take that long, or else blocking turns could fill it.
 """
 
 from collections import deque
@@ -89,6 +92,15 @@ class StartWindow:
         self.slowest_ns = 0
         self._used_max = 0
         self._unreported_ns = 0
+        # In a backlog: the expected cost of `unstarted`, the time that `paces` has measured, and the host's part of it.
+        self._cost_ns = self._measured_ns = self._busy_ns = 0
+
+    def sent_in_backlog(self, call: Handler) -> None:
+        """Closes the window if the turn that was just added to `unstarted` has filled it with work."""
+        self._cost_ns += self.paces.cost_ns(call)
+        # A pace includes the time in which a distant host waited for turns, which must not narrow its window further.
+        if self._cost_ns * self._busy_ns > AHEAD_NS * self._measured_ns:
+            self.size = min(self.size, len(self.unstarted))
 
     def started(self, count: int, busy_ns: int, *, is_awaited: bool, now_ns: int) -> None:
         """Handles a host's report that it has started `count` turns in `busy_ns`. `is_awaited`: calls wait for it."""
@@ -105,6 +117,8 @@ class StartWindow:
             return
         self.is_asked = False
         if is_awaited and paces.since_ns:
+            self._measured_ns += now_ns - paces.since_ns
+            self._busy_ns += min(busy_ns, now_ns - paces.since_ns)
             for number in range(1, count + 1):
                 # A host reports as soon as it has blocked for a while, so a slow turn is the last of its report.
                 paces.record(unstarted.popleft(), 1, now_ns - paces.since_ns if number == count else 0)
@@ -116,12 +130,13 @@ class StartWindow:
         paces.since_ns = now_ns if is_awaited else 0
         if is_awaited:
             self.size += _GROWTH * count
+            self._cost_ns = sum([paces.cost_ns(call) for call in unstarted])
         if self.size * busy_ns > AHEAD_NS * count:
             self.size = max(1, AHEAD_NS * count // busy_ns)
 
     def rest(self) -> None:
         """Forgets a backlog that has ended, and narrows the window to its recent use, as TCP does after a pause."""
         self.size = min(self.size, max(SIZE_INITIAL, 2 * self._used_max))
-        self._used_max = 0
+        self._used_max = self._cost_ns = self._measured_ns = self._busy_ns = 0
         self.paces = ActionPaces()
         self.latencies = ActionPaces()
