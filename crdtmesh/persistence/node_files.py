@@ -33,6 +33,9 @@ AWAITS_STATE: Final = "awaits_state"
 NEW_DISK: Final = "new_disk"
 """Exists from the first start on an empty or restored store until the node has had a majority (`voting.new_disk`)."""
 
+LAST_STORE: Final = "last_store.json"
+"""Identifies the store of the last start (`node.data.last_store`)."""
+
 ANNOUNCED: Final = "announced_records"
 """Exists only as a row: records of the ledger of folds that peers have shown before their entries arrived."""
 
@@ -113,9 +116,14 @@ class NodeFiles:
         if (runs := self.read(RUNS)) is not None:
             self.write(COPIED_RUNS, runs)
 
+    def are_all_runs_copied(self) -> bool:
+        """Whether there are runs, and none since they were marked, as in a backup."""
+        runs = self.read(RUNS)
+        return runs is not None and runs == self.read(COPIED_RUNS)
+
     def move_from(self, other: "NodeFiles") -> None:
         """Moves all files from the other location to this one."""
-        for name in (NEW_DISK, *NAMES):
+        for name in (NEW_DISK, LAST_STORE, *NAMES):
             if (data := other.read(name)) is not None:
                 self.write(name, data)
                 other.write(name, None)
