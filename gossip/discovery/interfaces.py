@@ -37,6 +37,18 @@ class Interfaces:
         """Returns the sender addresses that are still on the same interface as in an earlier snapshot."""
         return [address for address, index in self.senders.items() if earlier.senders.get(address) == index]
 
+    def is_local_sender(self, host: str, *, scope_id: int = 0) -> bool:
+        """Whether a packet's source is this machine, or is on a network of these interfaces.
+
+        `scope_id` is the index of the interface at which a packet from an IPv6 link-local address has arrived.
+        """
+        address = ipaddress.ip_address(host.partition("%")[0])
+        if isinstance(address, ipaddress.IPv6Address):
+            if address.is_link_local:
+                return scope_id in self.senders.values()
+            address = address.ipv4_mapped or address
+        return address.is_loopback or any(address in network for network in self.networks)
+
 
 def in_use(chosen: Sequence[str], adapters: Iterable[ifaddr.Adapter] | None = None) -> Interfaces:
     """Returns the interfaces of this machine, real adapters first.

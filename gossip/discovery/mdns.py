@@ -10,7 +10,8 @@ asked for `QUERY_INTERVAL_S`. All nodes hear all responses, so a network carries
 one response from each node.
 
 Multicast responses can be forged. Records are therefore ignored if they belong to another cluster, exceed the limit on
-the number of names, or have addresses outside the networks of our interfaces.
+the number of names, or have addresses outside the networks of our interfaces. Packets from outside these
+networks are dropped (`local_senders`).
 """
 
 import asyncio
@@ -25,6 +26,7 @@ from typing import TYPE_CHECKING
 
 from gossip.discovery.base import Announcement, OnCandidate
 from gossip.discovery.interfaces import Interfaces, in_use
+from gossip.discovery.local_senders import restrict
 from gossip.errors import ConfigError, GossipError
 from gossip.identity import Endpoint, address_of
 
@@ -55,6 +57,10 @@ ALIASES_MAX = 6
 
 _INSTANCE_MAX = 63
 _PROPERTY_MAX = 255
+
+# From RFC 1035, section 3.2.
+_TYPE_PTR = 12
+_CLASS_IN = 1
 
 
 class MdnsDiscovery:
@@ -112,6 +118,8 @@ class MdnsDiscovery:
                 f"multicast DNS can't be used on {self._interfaces or 'any interface'}: {error}; "
                 "name an interface address, or use static discovery"
             ) from error
+        await self._zeroconf.zeroconf.async_wait_for_start()
+        self._restrict_senders(self._zeroconf.zeroconf)
         self._browser = AsyncServiceBrowser(self._zeroconf.zeroconf, self._type, handlers=[self._on_change])
         self._registration = self._loop.create_task(self._publish(self._zeroconf, announcement))
         self._interface_task = self._loop.create_task(self._track_interfaces(self._zeroconf))
@@ -133,6 +141,10 @@ class MdnsDiscovery:
                 await zeroconf.async_unregister_all_services()
             await zeroconf.async_close()
 
+    def _restrict_senders(self, zeroconf: "Zeroconf") -> None:
+        for reader in zeroconf.engine.readers:
+            restrict(reader.transport, lambda: self._used)
+
     async def _track_interfaces(self, zeroconf: "AsyncZeroconf") -> None:
         """Periodically updates the multicast sockets to match the current interfaces."""
         from zeroconf import Error
@@ -150,9 +162,12 @@ class MdnsDiscovery:
                 if has_changed:
                     self._offer_cached(zeroconf.zeroconf)
                 await zeroconf.async_update_interfaces(list(used.senders))
+                if has_changed:  # what the nodes of a new network have sent so far was dropped
+                    self._ask(zeroconf.zeroconf)
                 self._update_trouble({str(sender.sock_name[0]) for sender in zeroconf.zeroconf.engine.senders})
             except (Error, OSError, RuntimeError) as error:  # an interface disappeared, or no file descriptor is free
                 _LOG.debug("discovery.interfaces error=%r", error)
+            self._restrict_senders(zeroconf.zeroconf)
             await asyncio.sleep(FOLLOW_INTERVAL_S)
 
     def _update_trouble(self, senders: set[str]) -> None:
@@ -206,7 +221,7 @@ class MdnsDiscovery:
 
     async def _keep_asking(self, zeroconf: "Zeroconf", own: "AsyncServiceInfo") -> None:
         """Repeats the query, unless this node has just heard its own response to another node's query."""
-        from zeroconf import DNSOutgoing, DNSQuestion, current_time_millis  # type: ignore[attr-defined]  # not in __all__
+        from zeroconf import current_time_millis  # type: ignore[attr-defined]  # not in __all__
 
         pointer = own.dns_pointer()
         asked_ms = current_time_millis()
@@ -216,11 +231,16 @@ class MdnsDiscovery:
             if response is not None and response.created > asked_ms:
                 asked_ms = response.created
                 continue
-            # It lists no known answers, because a known node may have changed its address during a partition.
-            query = DNSOutgoing(flags=0)
-            query.add_question(DNSQuestion(self._type, pointer.type, pointer.class_))
-            zeroconf.async_send(query)
+            self._ask(zeroconf)
             asked_ms = current_time_millis()
+
+    def _ask(self, zeroconf: "Zeroconf") -> None:
+        from zeroconf import DNSOutgoing, DNSQuestion  # type: ignore[attr-defined]  # not in __all__
+
+        # It lists no known answers, because a known node may have changed its address during a partition.
+        query = DNSOutgoing(flags=0)
+        query.add_question(DNSQuestion(self._type, _TYPE_PTR, _CLASS_IN))
+        zeroconf.async_send(query)
 
     def _on_change(
         self, zeroconf: "Zeroconf", service_type: str, name: str, state_change: "ServiceStateChange"

@@ -14,6 +14,7 @@ import gossip
 from gossip import Agent, AgentConfig, Announcement, Endpoint, MdnsDiscovery, StaticDiscovery
 from gossip.discovery import mdns
 from gossip.discovery.interfaces import Interfaces
+from gossip.discovery.local_senders import LocalSenders
 from gossip.discovery.mdns import SERVICE_TYPE, instance_name
 from gossip.identity import address_of
 
@@ -52,6 +53,16 @@ async def test_a_newcomer_finds_a_running_node_without_waiting_for_its_own_regis
         await asyncio.sleep(1.5)  # mDNS registration probes for a second of real time
         async with agent("b", "shops", "_gossiptest2._tcp.local.") as second:
             await until(lambda: {"a", "b"} == present(first) == present(second), seconds=0.9)
+
+
+async def test_every_socket_drops_packets_from_other_networks() -> None:
+    discovery = MdnsDiscovery(("127.0.0.1",))
+    await discovery.start(Announcement(cluster="c", node="a", endpoint=Endpoint("127.0.0.1", 1)), lambda *_, **__: None)
+    try:
+        readers = discovery._zeroconf.zeroconf.engine.readers
+        assert {LocalSenders} == {type(reader.transport.get_protocol()) for reader in readers}
+    finally:
+        await discovery.close()
 
 
 async def test_closing_while_registering_is_clean() -> None:
