@@ -20,6 +20,7 @@ from itertools import chain
 from pathlib import Path
 from typing import Any, Final
 
+from crdtmesh.persistence import state_table
 from crdtmesh.persistence.backend import TABLES, Checksums, MetaCheck, Row, Table, Transaction
 from crdtmesh.persistence.base import Completion, StoreMeta
 from crdtmesh.persistence.directory_lock import PATIENCE_S, DirectoryLock, lock
@@ -156,6 +157,9 @@ class _SqliteBackend:
                 meta = StoreMeta(node=options.node, cluster=options.cluster, is_fresh=True)
             self._connect()
             meta = replace(meta, disk_id=disk_id_of(self._connection))
+            if state_table.is_outdated(self._connection):
+                check_pages(self._connection, self._path)
+                meta = replace(meta, migration_problem=state_table.migrate(self._connection, self._path))
         except BaseException as error:
             self.close()
             if isinstance(error, sqlite3.Error):

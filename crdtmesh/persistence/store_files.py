@@ -49,10 +49,13 @@ _DISK_ID_BYTES: Final = 6
 
 _PIECE_BYTES: Final = 1 << 20
 
+STATE_SCHEMA: Final = "CREATE TABLE state (key BLOB PRIMARY KEY, checksum INTEGER NOT NULL, data BLOB NOT NULL)"
+"""It has row ids, so that its keys are in an index of their own; see `state_table`."""
+
 SCHEMA: Final = (
     "CREATE TABLE meta (name TEXT PRIMARY KEY, value TEXT NOT NULL) WITHOUT ROWID",
     "CREATE TABLE log (id INTEGER PRIMARY KEY, checksum INTEGER NOT NULL, data BLOB NOT NULL)",
-    "CREATE TABLE state (key BLOB PRIMARY KEY, checksum INTEGER NOT NULL, data BLOB NOT NULL) WITHOUT ROWID",
+    STATE_SCHEMA,
 )
 
 FILES_SCHEMA: Final = (
