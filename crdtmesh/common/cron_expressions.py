@@ -38,6 +38,9 @@ _FIELDS: Final[tuple[tuple[range, tuple[str, ...]], ...]] = (
     (range(7), _WEEKDAYS),
 )
 
+# The name of each field's unit, and its suffix in `@every`.
+_UNITS: Final = (("seconds", "s"), ("minutes", "m"), ("hours", "h"), ("days", "d"), ("months", ""), ("weekdays", "d"))
+
 _ZONE_PREFIX: Final = re.compile(r"\s*(?:CRON_)?TZ=(\S*)\s*", re.IGNORECASE)
 _RANGE: Final = re.compile(r"(\w{1,3})-(\w{1,3})(?:/([1-9]\d?))?", re.ASCII)
 
@@ -65,6 +68,22 @@ def normalized(expression: str) -> str:
         raise ValueError("with six fields the first is the second, and there is no year; leave out the last field")
     limits = _FIELDS[-len(fields) :]
     return " ".join(_field(text, *limit) for text, limit in zip(fields, limits, strict=True))
+
+
+def check_steps(expression: str) -> None:
+    """Refuses a step that is larger than its field, because `*/90` minutes would occur every hour.
+
+    `expression` is otherwise valid, and has no zone prefix.
+
+    Raises:
+        ValueError: the message says what to write instead.
+    """
+    fields = expression.split()
+    for text, (values, _), (unit, suffix) in zip(fields[::-1], _FIELDS[::-1], _UNITS[::-1], strict=False):
+        step = max(map(int, re.findall(r"/([0-9]+)", text)), default=0)
+        if step > len(values):
+            remedy = f"for a fixed interval use '@every {step}{suffix}'" if suffix else "list the months instead"
+            raise ValueError(f"a step of at most {len(values)} {unit} expected, got {step}; {remedy}")
 
 
 def _named(name: str, rest: str) -> str:

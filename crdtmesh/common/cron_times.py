@@ -7,7 +7,7 @@ times to instants by the rule of Debian's cron, for five and six fields alike:
   times occur twice.
 - Otherwise each time occurs once: a skipped time at the moment of the change, a repeated time in its first pass.
 
-Zones come from the system, or from `tzdata` if the system has none.
+`zone_rules` chooses the source of a zone's rules. They can change with an update, and differ between nodes.
 """
 
 from __future__ import annotations
@@ -16,13 +16,15 @@ from datetime import UTC, datetime, timedelta, tzinfo
 from functools import lru_cache
 from typing import Final, Literal, NamedTuple
 
-from crdtmesh.common.cron_expressions import EVERY, normalized, split_zone
+from crdtmesh.common.cron_expressions import EVERY, check_steps, normalized, split_zone
 from crdtmesh.errors import MeshError
 
 EXPRESSION_CHARS_MAX: Final = 256
 ZONE_CHARS_MAX: Final = 64
 
 _SECOND_MS: Final = 1_000
+# The largest usual change of a zone's rules: another standard time, and no more daylight saving time.
+_RULE_CHANGE_MS_MAX: Final = 2 * 3_600_000
 _SECOND: Final = timedelta(seconds=1)
 _EPOCH: Final = datetime.fromtimestamp(0, UTC)
 
@@ -75,6 +77,38 @@ class CronTimes(NamedTuple):
                 bound_ms = probe_ms
             probe_ms = (found + bound_ms) // 2
         return found
+
+    def offset_s(self, time_ms: int) -> int | None:
+        """Returns the UTC offset to store with an occurrence for `resume_ms`; None if that would not use it."""
+        if not self._names_hours():
+            return None
+        time_s = time_ms // _SECOND_MS
+        return int(_wall(time_s, _zone(self.zone)).replace(tzinfo=UTC).timestamp()) - time_s
+
+    def resume_ms(self, last_ms: int, offset_s: int | None) -> int:
+        """Returns the time after which the schedule continues, if other rules of the zone may have given `last_ms`.
+
+        This node's rules may put the same local time at a later instant, which must not count as another occurrence.
+
+        Args:
+            last_ms: the last occurrence.
+            offset_s: the UTC offset that it had. Without one, it is taken for the nearest occurrence by these rules.
+        """
+        if not self._names_hours() or offset_s == self.offset_s(last_ms):
+            return last_ms
+        if offset_s is not None:
+            wall = _wall(last_ms // _SECOND_MS + offset_s, UTC)
+            return max(last_ms, _instants(wall, _zone(self.zone))[0] * _SECOND_MS)
+        # stored data: progress without offsets.
+        following_ms = self.after(last_ms)
+        if following_ms is None or following_ms - last_ms > _RULE_CHANGE_MS_MAX:
+            return last_ms
+        is_nearest = self.after(last_ms - (following_ms - last_ms)) == following_ms
+        return following_ms if is_nearest else last_ms
+
+    def _names_hours(self) -> bool:
+        """Whether the schedule is bound to local hours. One that runs in every hour must not pause for a new offset."""
+        return not self.is_interval and self.zone != "UTC" and self.expression.split()[-4] != "*"
 
     def text(self, time_ms: int) -> str:
         """Returns a time in ISO 8601, in the schedule's zone."""
@@ -160,6 +194,21 @@ def parse_cron(expression: str, zone: str = "") -> CronTimes:
     Raises:
         CronInvalid: the message names the fault.
     """
+    times = parse_stored_cron(expression, zone)
+    try:
+        check_steps(split_zone(expression)[1])
+    except ValueError as error:
+        raise CronInvalid(f"cron {expression!r:.64}: {error}") from None
+    return times
+
+
+@lru_cache(maxsize=1_024)
+def parse_stored_cron(expression: str, zone: str) -> CronTimes:
+    """Like `parse_cron`, but accepts a step that is larger than its field, so that a stored schedule keeps running.
+
+    Raises:
+        CronInvalid: the message names the fault.
+    """
     if not isinstance(expression, str) or not isinstance(zone, str):
         raise CronInvalid(f'cron: a text such as "0 6 * * *" expected, got {expression!r:.64} in zone {zone!r:.64}')
     prefix, fields = split_zone(" ".join(expression.split()))
@@ -192,11 +241,13 @@ def parse_cron(expression: str, zone: str = "") -> CronTimes:
 def _zone(name: str) -> tzinfo:
     if name == "UTC":
         return UTC
-    from zoneinfo import ZoneInfo
+    from crdtmesh.common.zone_rules import load_zone
 
     try:
         if len(name) <= ZONE_CHARS_MAX:
-            return ZoneInfo(name)
-    except (OSError, ValueError, KeyError):  # ZoneInfoNotFoundError is a KeyError; a directory is an OSError
+            return load_zone(name)
+    except OSError as error:
+        raise CronInvalid(f"zone {name!r:.64}: its rules cannot be read: {error.strerror}") from None
+    except ValueError:
         pass
     raise CronInvalid(f"zone {name!r:.64}: a time zone such as Europe/Berlin expected")

@@ -50,6 +50,11 @@ class CachedSchedule:
         self.reset_ms = 0 if valid == times else min(self.reset_ms or now_ms, now_ms)
         return max([*valid, self.reset_ms])
 
+    def resume_ms(self, taken: CronProgress, now_ms: int) -> int:
+        """Like `last_ms`, but later if this node's rules of the zone put the last occurrence at a later instant."""
+        last_ms = self.last_ms(taken, now_ms)
+        return self.schedule.times.resume_ms(last_ms, taken.offset_s) if 0 < last_ms == taken.last_ms else last_ms
+
 
 class CachedBucket:
     """The local copy of a *bucket*, the register that holds the progress of many schedules.

@@ -6,6 +6,9 @@ occurrences of a whole bucket.
 
     key      state key of the declared actor, CRON_MARK, number of the bucket
     value    for each schedule: a hash of its key, its last claimed occurrence, and the last occurrence that got a call
+
+If an occurrence has a UTC offset, the value begins with `_WITH_OFFSETS`, and each record ends with one. Only then is
+its length odd.
 """
 
 import struct
@@ -32,6 +35,9 @@ about 156 of them and takes 4 kB.
 _NUMBER_DIGITS: Final = 2
 _NAME_BYTES: Final = 8
 _RECORD: Final = struct.Struct(f">{_NAME_BYTES}sQQ")
+_OFFSET_RECORD: Final = struct.Struct(f">{_NAME_BYTES}sQQi")
+_WITH_OFFSETS: Final = b"\x01"
+_NO_OFFSET: Final = -(1 << 31)
 
 
 class CronProgress(NamedTuple):
@@ -40,10 +46,12 @@ class CronProgress(NamedTuple):
     Attributes:
         last_ms: the last occurrence that a node has handled, by storing a call or by skipping it, in Unix milliseconds.
         call_ms: the last occurrence that got a call.
+        offset_s: the UTC offset at `last_ms` by that node's rules of the zone, if known; see `CronTimes.resume_ms`.
     """
 
     last_ms: int = 0
     call_ms: int = 0
+    offset_s: int | None = None
 
 
 NO_PROGRESS: Final = CronProgress()
@@ -88,11 +96,24 @@ def tick_name(schedule: EntryKey, tick_ms: int) -> str:
 
 def read_bucket(value: object) -> dict[bytes, CronProgress]:
     """Decodes the progress of cron schedules from `encode_bucket`'s format. Any other value gives an empty dict."""
-    if not isinstance(value, bytes) or len(value) % _RECORD.size:
+    if not isinstance(value, bytes):
+        return {}
+    if value.startswith(_WITH_OFFSETS) and len(value) % _OFFSET_RECORD.size == len(_WITH_OFFSETS):
+        return {
+            name: CronProgress(last_ms, call_ms, None if offset_s == _NO_OFFSET else offset_s)
+            for name, last_ms, call_ms, offset_s in _OFFSET_RECORD.iter_unpack(value[len(_WITH_OFFSETS) :])
+        }
+    if len(value) % _RECORD.size:
         return {}
     return {name: CronProgress(last_ms, call_ms) for name, last_ms, call_ms in _RECORD.iter_unpack(value)}
 
 
 def encode_bucket(taken: Mapping[bytes, CronProgress]) -> bytes:
     """Encodes the progress of cron schedules, keyed by the hashes from `name_in_bucket`, as fixed-size records."""
-    return b"".join([_RECORD.pack(name, *each) for name, each in taken.items()])
+    if all(each.offset_s is None for each in taken.values()):
+        return b"".join([_RECORD.pack(name, each.last_ms, each.call_ms) for name, each in taken.items()])
+    records = [
+        _OFFSET_RECORD.pack(name, each.last_ms, each.call_ms, _NO_OFFSET if each.offset_s is None else each.offset_s)
+        for name, each in taken.items()
+    ]
+    return _WITH_OFFSETS + b"".join(records)

@@ -5,7 +5,7 @@ from hashlib import blake2b
 from typing import Final, NamedTuple
 
 from crdtmesh.common.call_metadata import TICK_METADATA
-from crdtmesh.common.cron_times import CronInvalid, CronTimes, parse_cron
+from crdtmesh.common.cron_times import CronInvalid, CronTimes, parse_stored_cron
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.crdts.core import values
 from crdtmesh.replication.outputs import EntryKey
@@ -78,8 +78,12 @@ class CronSchedule(NamedTuple):
         return DurableCall(tick_ms, name, values.encode(call))
 
 
-def schedule_from(value: bytes) -> CronSchedule | None:
-    """Decodes a stored schedule. Returns None if this version cannot read it."""
+def schedule_from(value: bytes) -> CronSchedule:
+    """Decodes a stored schedule.
+
+    Raises:
+        CronInvalid: this node cannot read it now, for example because it cannot load the zone.
+    """
     match values.decode(value):
         case (
             (str(system), str(name), str(parent)),
@@ -93,9 +97,6 @@ def schedule_from(value: bytes) -> CronSchedule | None:
         ):
             actor = ActorAddress(system, name, parent)
             texts = {str(label): str(text) for label, text in metadata.items()}
-            try:
-                times = parse_cron(expression, zone)
-            except CronInvalid:
-                return None
+            times = parse_stored_cron(expression, zone)
             return CronSchedule(actor, action, times, type_url, payload, texts, by, last_ms)
-    return None
+    raise CronInvalid("the schedule has an unknown format")
