@@ -1,8 +1,10 @@
-"""Peer cache: addresses of the last run's peers, so that a restarted node finds the mesh without its join list.
+"""Peer cache: addresses of the mesh's other members, so that a restarted node finds the mesh without its join list.
 
 The cache is one of the node's auxiliary files, and is rewritten one second after the members change. Its addresses are
 treated like candidates from discovery: they are not trusted, and a stale address is retried less and less often.
-`leave` deletes the cache. It also holds this node's own address, if the peers were shown to need that one.
+An absent member keeps its address until it leaves the mesh or is removed, because it may be the only one that runs at
+the next start. `leave` deletes the cache. It also holds this node's own address, if the peers were shown to need that
+one.
 """
 
 from __future__ import annotations
@@ -13,7 +15,7 @@ import ipaddress
 import json
 import logging
 import threading
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 from typing import Final, NamedTuple
 
 import gossip
@@ -26,8 +28,8 @@ from crdtmesh.persistence.node_files import PEERS, NodeFiles
 _LOG: Final = logging.getLogger(__name__)
 
 # Limit on the peer addresses that are cached for the next start. One responding peer is enough, and 64 make that
-# likely. A larger mesh stores the first peers by name, so that changes among the other peers cause no write. A name and
-# its address take about 100 bytes.
+# likely. A larger mesh stores the first present peers by name, so that changes among the other peers cause no write. A
+# name and its address take about 100 bytes.
 PEERS_MAX: Final = 64
 
 # Members that join at about the same time cause only one write.
@@ -48,12 +50,14 @@ class RememberedPeers:
         self._wanted = _Cache({})
         self._task: asyncio.Task[None] | None = None
         self._is_forgotten = False
+        # The cached peers that were members at the last `note`.
+        self._members: set[str] = set()
         # A write continues in its thread even if its task is cancelled, and must not recreate a deleted file.
         self._lock = threading.Lock()
 
     async def start(self, announcement: gossip.Announcement, on_candidate: Callable[[gossip.Endpoint], None]) -> None:
         """Offers the peers in the file, once."""
-        self._written = await asyncio.to_thread(self._read)
+        self._written = self._wanted = await asyncio.to_thread(self._read)
         for address in self._written.peers.values():
             with contextlib.suppress(ConfigError, ValueError):
                 host, port = split_address("address", address)
@@ -70,10 +74,24 @@ class RememberedPeers:
         """Reads the address that was last passed to `note`; empty without one."""
         return self._read().proven_host
 
-    def note(self, peers: Iterable[tuple[str, str]], *, proven_host: str = "") -> None:
-        """Schedules a write of these peers (name, address). An empty list leaves the stored peers unchanged."""
-        wanted = _Cache(dict(sorted(peers)[:PEERS_MAX]), proven_host)
-        if wanted.peers and not self._is_forgotten:
+    def note(self, peers: Iterable[tuple[str, str]], *, members: Collection[str] = (), proven_host: str = "") -> None:
+        """Schedules a write of the present peers (name, address), and of the absent members that are cached.
+
+        Args:
+            members: the nodes that have neither left the mesh nor been removed. A node that is alone may not know them
+                yet, so it forgets only a peer that it has seen leave this list.
+            proven_host: this node's address. It is stored only while a peer is present.
+        """
+        present, before = dict(sorted(peers)), self._wanted
+        absent = {
+            name: address
+            for name, address in before.peers.items()
+            if name not in present and (name in members or not (present or name in self._members))
+        }
+        kept = dict([*present.items(), *absent.items()][:PEERS_MAX])
+        wanted = _Cache(kept, proven_host if present else before.proven_host)
+        self._members = {name for name in kept if name in members}
+        if not self._is_forgotten:
             self._wanted = wanted
             if wanted != self._written and (self._task is None or self._task.done()):
                 self._task = start_task(self._write_soon(), name="remembered peers")
@@ -96,7 +114,7 @@ class RememberedPeers:
             self._written = cache
 
     def _write(self, cache: _Cache) -> None:
-        fields = {name: value for name, value in cache._asdict().items() if value}
+        fields = {name: value for name, value in cache._asdict().items() if value != ""}
         with self._lock:
             if not self._is_forgotten:
                 self._files.write(PEERS, json.dumps(fields).encode())

@@ -139,3 +139,23 @@ async def test_invalid_address_is_skipped(tmp_path: Path) -> None:
 async def test_unwritable_folder_does_not_stop_the_node(tmp_path: Path) -> None:
     await remember(tmp_path / "missing", ("b", "127.0.0.1:5"))
     assert [] == await offered(tmp_path / "missing")
+
+
+@pytest.mark.parametrize("present", [[], [("office", "127.0.0.1:1")]])
+async def test_absent_member_is_remembered_across_restarts_until_it_is_removed(tmp_path: Path, present) -> None:
+    await remember(tmp_path, ("office", "127.0.0.1:1"), ("till", "127.0.0.1:2"))
+    peers = RememberedPeers(NodeFiles(tmp_path))
+    await peers.start(OURS, lambda endpoint: None)
+    peers.note(present, members={"a", "office", "till"})
+    assert peers._task is None
+    peers.note(present, members={"a", "office"})
+    await written(peers)
+    assert ["127.0.0.1:1"] == await offered(tmp_path)
+
+
+async def test_present_peer_displaces_an_absent_one_from_a_full_cache(tmp_path: Path) -> None:
+    absent = {f"node-{number:03}": f"127.0.0.1:{number + 1}" for number in range(PEERS_MAX)}
+    peers = await remember(tmp_path, *absent.items())
+    peers.note([("till", "127.0.0.2:1")], members=absent)
+    await written(peers)
+    assert "127.0.0.2:1" in await offered(tmp_path)
