@@ -21,6 +21,11 @@ class LeaseVoters:
         """Converts a reading of the local wall clock to the median of the voters' clocks."""
         return self._lease().clock.median_ms(self._kernel.now_ns, wall_ms)
 
+    def early_ms(self, expires_ms: int, now_ns: int, wall_ms: int) -> int:
+        """Returns by how much the voters' time is before an expiry time; 0 if it is not, or is unknown."""
+        voters_ms = self._lease().voters_time_ms(now_ns, wall_ms)
+        return 0 if voters_ms is None else max(0, expires_ms - voters_ms)
+
     def upper_bound_ms(self, wall_ms: int) -> int | None:
         """Returns a time that is not behind, or None if too few voters' clocks are known. It then asks for them."""
         lease, now_ns = self._lease(), self._kernel.now_ns

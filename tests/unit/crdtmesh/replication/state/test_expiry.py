@@ -566,3 +566,31 @@ def test_refused_update_with_a_ttl_leaves_neither_an_entry_nor_an_expiry() -> No
         mesh["a"].replica.apply(Update(key, [increment(), add("milk")], ttl_ms=1_000), wall_ms=mesh.wall_ms)
     assert [] == [entry.key for entry in mesh.shard("a", LIST).entries if entry.key in (key, expiry_key(key))]
     assert mesh["a"].replica.expires_ms(key) is None
+
+
+@pytest.mark.parametrize("is_partitioned", [False, True])
+def test_fast_clock_removes_nothing_under_memory_pressure(is_partitioned: bool) -> None:
+    mesh = connected("a", "b", "c")
+    put(mesh, "a", "milk", 3_600)
+    mesh.drain()
+    pass_by(mesh, 1)
+    for peer in "ac" if is_partitioned else "":
+        mesh.disconnect("b", peer)
+    mesh["b"].ahead_ms = 86_400_000
+    for _ in range(3):
+        mesh["b"].replica.relieve()
+        pass_by(mesh, TAKEOVER_S)
+    assert 0 == removed(mesh)["b"]
+
+
+def test_node_without_a_majority_since_its_start_removes_entries_only_under_memory_pressure() -> None:
+    mesh = connected("a", "b", "c", options=ReplicationOptions(expiry_wait_ms_max=60_000))
+    expired_in_a_cut(mesh)
+    mesh.restart("a")
+    for _ in range(12):
+        pass_by(mesh, TAKEOVER_S)
+    assert 0 == removed(mesh)["a"]
+    mesh["a"].replica.relieve()
+    for _ in range(3):
+        pass_by(mesh, TAKEOVER_S)
+    assert 1 == removed(mesh)["a"]

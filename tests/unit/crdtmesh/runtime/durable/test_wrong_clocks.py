@@ -117,3 +117,18 @@ def test_schedule_that_is_created_under_a_fast_clock_skips_no_occurrence():
     run(500, a, b)
     (schedule,) = a.runtime.crons
     assert schedule.last_ms <= b.wall_ms
+
+
+def test_fast_clock_does_not_age_records_at_a_node_without_a_majority():
+    cluster = Cluster("abc")
+    node = cluster["a"]
+    node.connect(definition(ECHO))
+    node.replica.lease.want(node.now_ns)
+    cluster.run(2_000)
+    true_ms = node.wall_ms + 120_000
+    node.wall_ms += 1_000 * HOUR_MS
+    for _ in range(120):
+        node.advance(1_000)  # no message is delivered
+    kernel = node.runtime.at(node.now_ns, node.wall_ms)._kernel
+    assert node.wall_ms == kernel.agreed_ms
+    assert abs(true_ms - kernel.removal_ms) < 2_000
