@@ -8,7 +8,7 @@ import zoneinfo
 from pathlib import Path
 from typing import Final
 
-import tzdata
+import tzdata  # type: ignore[import-untyped]
 
 _PACKAGE: Final = Path(tzdata.__file__).with_name("zoneinfo")
 

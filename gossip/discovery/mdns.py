@@ -221,7 +221,7 @@ class MdnsDiscovery:
 
     async def _keep_asking(self, zeroconf: "Zeroconf", own: "AsyncServiceInfo") -> None:
         """Repeats the query, unless this node has just heard its own response to another node's query."""
-        from zeroconf import current_time_millis  # type: ignore[attr-defined]  # not in __all__
+        from zeroconf import current_time_millis
 
         pointer = own.dns_pointer()
         asked_ms = current_time_millis()
