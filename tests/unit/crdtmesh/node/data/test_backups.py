@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import os
 import random
+import signal
 import sqlite3
 import threading
 from pathlib import Path
 
 import pytest
 
+from crdtmesh.cli.node import backup as backup_command
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.node.data import backups
 from crdtmesh.node.data.backups import back_up, restore
@@ -221,3 +224,35 @@ def test_only_the_node_of_a_backup_gets_its_earlier_runs(directory, tmp_path, no
     files.move_from(NodeFiles(tmp_path / "new", store))
     store.close()
     assert inherits == (run.hex() in begin_run(files, replica.replica_id))
+
+
+@pytest.mark.parametrize(
+    ("name", "is_old", "is_held", "stays"),
+    [
+        ("night.0123abcd", False, False, False),
+        ("night.0123abcd", True, True, True),
+        ("yesterday.0123abcd", True, False, False),
+        ("yesterday.0123abcd", False, False, True),
+        ("night.mine", True, False, True),
+    ],
+)
+def test_backup_removes_only_abandoned_drafts(
+    directory: Path, tmp_path: Path, name: str, is_old: bool, is_held: bool, stays: bool
+) -> None:
+    draft = tmp_path / f"{name}{store_files.COPY}"
+    draft.write_bytes(b"" if is_held else b"half of a store" * 100)
+    writer = sqlite3.connect(draft, isolation_level=None)
+    if is_held:
+        writer.execute("BEGIN IMMEDIATE")
+    if is_old:
+        os.utime(draft, (0, 0))
+    back_up(directory, tmp_path / "night")
+    assert stays is draft.exists()
+    writer.close()
+
+
+def test_sigterm_removes_the_draft(directory: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(backups.Copy, "pages", lambda *_: signal.raise_signal(signal.SIGTERM))
+    with pytest.raises(KeyboardInterrupt):
+        backup_command._done(lambda: back_up(directory, tmp_path / "night"))
+    assert [] == list(tmp_path.glob("night*"))
