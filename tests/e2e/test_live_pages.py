@@ -25,7 +25,7 @@ def saved_as(name: str) -> str:
 
 
 async def next_event(page) -> bytes:
-    while (event := await page.content.readuntil(b"\n\n")).startswith(b":"):
+    while (event := await page.content.readuntil(b"\n\n")).startswith(b"event: heartbeat"):
         pass
     return event.partition(b"\n")[0]
 

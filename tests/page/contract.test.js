@@ -83,7 +83,7 @@ test("the manual's live page follows a counter, and reconnects when its stream b
   process.env.PYTHONPATH = folder;
   t.after(() => delete process.env.PYTHONPATH);
   const node = await startUp(t, ...guide.match(/^crdtmesh up (.*)/m)[1].replace("./protos", join(folder, "protos")).split(" "));
-  await save(guide.replaceAll("127.0.0.1:9001", node.http));
+  await save(guide.replaceAll("${location.hostname}:9001", node.http));
   probe.close();
   const env = { ...process.env, CRDTMESH_ENDPOINT: node.grpc };
   const web = spawn(PYTHON, ["web.py"], { cwd: folder, env, stdio: "ignore" });
@@ -108,6 +108,27 @@ test("the manual's live page follows a counter, and reconnects when its stream b
   await page.getByText("Milk: offline").waitFor();
   await update("decrement");
   await page.getByText("Milk: 5").waitFor();
+
+  // A node that sleeps sends nothing, and closes nothing.
+  await page.clock.install();
+  await page.addInitScript(() => {
+    globalThis.EventSource = class extends EventTarget {
+      constructor() {
+        super();
+        globalThis.source = this;
+      }
+      close() {}
+    };
+  });
+  await page.reload();
+  while (!(await page.evaluate(() => Boolean(globalThis.source))));
+  await page.evaluate(() => source.onmessage({ data: "7" }));
+  await page.clock.runFor(20_000);
+  await page.evaluate(() => source.dispatchEvent(new Event("heartbeat")));
+  await page.clock.runFor(20_000);
+  await page.getByText("Milk: 7").waitFor();
+  await page.clock.runFor(15_000);
+  await page.getByText("Milk: offline").waitFor();
 });
 
 test("a page of another origin calls a contract with a ticket, and can't reach the node's own paths", async (t) => {

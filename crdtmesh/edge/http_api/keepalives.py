@@ -1,4 +1,4 @@
-"""Keepalives for server-sent events, because proxies close a response that stays silent."""
+"""Heartbeats for server-sent events. Proxies close a silent response, and a page cannot tell it from a lost node."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ from crdtmesh.edge.contracts.contract_call import Answer
 KEEPALIVE_S: Final = 15.0
 """The longest silence of an event stream. Many proxies allow a minute, and some only half of that."""
 
-COMMENT: Final = b": keepalive\n\n"
-"""A line that readers of server-sent events ignore."""
+HEARTBEAT: Final = b"event: heartbeat\ndata:\n\n"
+"""An event that `onmessage` does not receive. `EventSource` hides comments, and events without data, from scripts."""
 
 
 class Silence:

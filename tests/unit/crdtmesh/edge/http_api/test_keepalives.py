@@ -1,4 +1,4 @@
-"""Which quiet streams get comments, and what happens to a failure or a reader that leaves meanwhile."""
+"""Which quiet streams get heartbeats, and what happens to a failure or a reader that leaves meanwhile."""
 
 import asyncio
 from unittest.mock import Mock
@@ -10,7 +10,7 @@ from crdtmesh.edge.contracts.proto_files import read_protos
 from crdtmesh.edge.contracts.transcoding import Transcoding
 from crdtmesh.edge.http_api import keepalives
 from crdtmesh.edge.http_api.contracts import _serve_stream
-from crdtmesh.edge.http_api.keepalives import COMMENT
+from crdtmesh.edge.http_api.keepalives import HEARTBEAT
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import not_applied
 
@@ -62,22 +62,22 @@ def bell(transcoding, monkeypatch):
     return Bell(transcoding)
 
 
-async def test_quiet_events_get_headers_and_comments_until_the_reader_leaves(bell):
+async def test_quiet_events_get_headers_and_heartbeats_until_the_reader_leaves(bell):
     reply = await bell.open()
     assert EVENTS == dict(reply.fields)["Content-Type"]
-    assert [COMMENT] * 2 == [await anext(reply.pieces) for _ in range(2)]
+    assert [HEARTBEAT] * 2 == [await anext(reply.pieces) for _ in range(2)]
     bell.queue.put_nowait(Answer("type.googleapis.com/Ring", b""))
-    assert [b"data: {}\n\n", COMMENT] == [await anext(reply.pieces) for _ in range(2)]
+    assert [b"data: {}\n\n", HEARTBEAT] == [await anext(reply.pieces) for _ in range(2)]
     await reply.pieces.aclose()
     assert bell.is_closed
 
 
-async def test_failure_is_a_status_before_the_first_comment_and_an_event_after_it(bell):
+async def test_failure_is_a_status_before_the_first_heartbeat_and_an_event_after_it(bell):
     bell.queue.put_nowait(FAILURE)
     assert 503 == (await bell.open()).status
     reply = await bell.open()
     bell.queue.put_nowait(FAILURE)
-    assert COMMENT == await anext(reply.pieces)
+    assert HEARTBEAT == await anext(reply.pieces)
     assert (await anext(reply.pieces)).startswith(b"event: error\n")
     await reply.pieces.aclose()
 
