@@ -2,7 +2,8 @@
 
 While turns run, `faulthandler` keeps the time, because it works even if the blocking handler holds the GIL. Otherwise a
 Python thread does, which counts only the time in which it could run itself. That spares an idle host whose machine was
-paused, and a job that holds the GIL for as long as it likes, in one call of a C library.
+paused, and a job that holds the GIL for as long as it likes, in one call of a C library. A
+stream's step may wait for hours, so it counts as idle.
 """
 
 from __future__ import annotations
@@ -31,6 +32,9 @@ class TurnWatch(Protocol):
 
     def turn_starts(self, turn: Hashable, timeout_s: float | None) -> None:
         """Records a turn before its handler runs. `timeout_s` is None if it may take any time."""
+
+    def turn_waits(self, turn: Hashable) -> None:
+        """Records that a turn is a stream's step that waits for its next response."""
 
     def turn_ended(self, turn: Hashable) -> None:
         """Forgets a turn."""
@@ -83,6 +87,10 @@ class BlockingWatch:
 
     def turn_ended(self, turn: Hashable) -> None:
         """Forgets a turn."""
+        self._turns.discard(turn)
+
+    def turn_waits(self, turn: Hashable) -> None:
+        """Leaves a stream's step to the thread, which a pause of the machine does not mislead."""
         self._turns.discard(turn)
 
     def jobs_changed(self, count: int) -> None:

@@ -4,7 +4,8 @@ Unlike `blocking`, which enforces a limit that was chosen, it must not fail a ca
 therefore also waits for the deadlines of all started turns. A job counts as a turn without a deadline.
 
 A thread keeps the time. `faulthandler` is its backup, for a handler that holds the GIL. The backup is off while no turn
-runs, because it also counts the time for which the machine is paused.
+runs, because it also counts the time for which the machine is paused. A stream's step may wait for hours, so it
+does not turn the backup on.
 """
 
 from __future__ import annotations
@@ -35,6 +36,7 @@ class DeadlineWatch:
         self._period_s = limit_s / _CHECKS
         # The deadline of each started turn, by `time.monotonic`.
         self._deadlines_s: dict[Hashable, float] = {}
+        self._waiting: set[Hashable] = set()
         self._backup_s = math.inf
         self._is_idle = True
         self._backup_lock = threading.Lock()
@@ -64,8 +66,13 @@ class DeadlineWatch:
         if needs_reset:
             self._reset_backup()
 
+    def turn_waits(self, turn: Hashable) -> None:
+        """Leaves a stream's step to the thread, which still waits for its deadline."""
+        self._waiting.add(turn)
+
     def turn_ended(self, turn: Hashable) -> None:
         """Forgets a turn."""
+        self._waiting.discard(turn)
         self._deadlines_s.pop(turn, None)
 
     def _count(self, loop: asyncio.AbstractEventLoop, loop_thread: int, stopped: threading.Event) -> None:
@@ -88,7 +95,7 @@ class DeadlineWatch:
     def _reset_backup(self, earliest_s: float = 0.0) -> None:
         with self._backup_lock:
             now_s = time.monotonic()
-            self._is_idle = not self._deadlines_s
+            self._is_idle = len(self._deadlines_s) <= len(self._waiting)
             latest_s = math.inf if self._is_idle else self._latest_deadline_s()
             # The slack saves a reset for each further turn with the same timeout.
             self._backup_s = max(earliest_s, now_s + self._limit_s, latest_s) + 2 * self._period_s

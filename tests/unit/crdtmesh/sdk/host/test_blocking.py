@@ -32,13 +32,13 @@ def test_watchdog_waits_for_a_debugger_and_ends_a_handler_that_blocks_afterwards
 
 
 IDLE_PROGRAM = """
-import asyncio, ctypes
+import asyncio, ctypes, sys
 from crdtmesh.sdk.host.blocking import BlockingWatch
 from crdtmesh.sdk.host.deadline_watch import DeadlineWatch
 
 async def serve(watch):
     watch.turn_starts("first", 0.1)
-    watch.turn_ended("first")
+    getattr(watch, sys.argv[1])("first")
     await asyncio.sleep(0.3)
     print("idle", flush=True)
     await asyncio.to_thread(input)
@@ -59,8 +59,9 @@ async def deadline():
 
 @pytest.mark.slow
 @pytest.mark.parametrize("watch", ["blocking", "deadline"])
-def test_idle_host_survives_a_pause_and_is_still_watched(watch):
-    command = [sys.executable, "-c", f"{IDLE_PROGRAM}\nasyncio.run({watch}())"]
+@pytest.mark.parametrize("then", ["turn_ended", "turn_waits"])
+def test_idle_host_survives_a_pause_and_is_still_watched(watch, then):
+    command = [sys.executable, "-c", f"{IDLE_PROGRAM}\nasyncio.run({watch}())", then]
     pipe = subprocess.PIPE
     with subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=pipe, text=True) as host:
         assert "idle\n" == host.stdout.readline()
