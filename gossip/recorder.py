@@ -74,15 +74,17 @@ class Recorder:
                 counters.refutations += 1
             case NameConflict(name, holder, claimant):
                 counters.name_conflicts += 1
-                self._log_rejected(
-                    RejectReason.NAME_CONFLICT, claimant, f"{name[:64]!r} is held by {holder}; rename one of them"
-                )
+                # No warning, because a member that has changed its address causes the same event.
+                detail = f"{name[:64]!r} is held by {holder}"
+                self._log_rejected(RejectReason.NAME_CONFLICT, claimant, detail, logging.INFO)
             case _:
                 pass
 
-    def _log_rejected(self, reason: RejectReason, source: Endpoint | None, detail: str) -> None:
+    def _log_rejected(
+        self, reason: RejectReason, source: Endpoint | None, detail: str, level: int = logging.WARNING
+    ) -> None:
         """Logs at most one line per reason and interval, because any sender can cause rejections."""
         now = time.monotonic()
         if now >= self._log_after.get(reason, 0.0):
             self._log_after[reason] = now + _REJECT_LOG_INTERVAL_S
-            _LOG.warning("packet.rejected reason=%s source=%s detail=%.256r", reason.value, source, detail)
+            _LOG.log(level, "packet.rejected reason=%s source=%s detail=%.256r", reason.value, source, detail)

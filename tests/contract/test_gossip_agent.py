@@ -135,6 +135,7 @@ async def test_a_member_restarted_before_anyone_noticed_is_updated(start: Start)
 async def test_name_conflict_is_reported_to_both_agents_and_the_first_stays(
     start: Start, caplog: pytest.LogCaptureFixture
 ) -> None:
+    caplog.set_level("INFO", "gossip")
     measured: list[str] = []
     a, b, c = await three(start)
     holder = await start("d", join=(a.local.endpoint,), metrics=lambda name, value, attributes: measured.append(name))
@@ -145,7 +146,7 @@ async def test_name_conflict_is_reported_to_both_agents_and_the_first_stays(
 
     await until(lambda: all(agent.counters.name_conflicts for agent in (holder, twin)))
     assert "gossip.name_conflicts" in measured
-    assert f"'d' is held by {holder.local.endpoint}; rename one of them" in caplog.text
+    assert f"'d' is held by {holder.local.endpoint}" in caplog.text
     assert all((m := agent.member("d")) and m.endpoint == holder.local.endpoint for agent in (a, b, c))
 
 

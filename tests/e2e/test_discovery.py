@@ -63,6 +63,7 @@ async def test_node_that_takes_the_place_of_a_dead_one_of_its_name_is_no_conflic
         return not any("--name" in warning for each in found for warning in each.warnings)
 
     assert await eventually(quiet, timeout_s=10)
+    assert [] == [node.name for node in (watcher, second) if "member.name_conflict" in node.log_path.read_text()]
 
 
 async def test_gossip_key_mismatch_is_reported_to_both_nodes(nodes: Nodes, tmp_path: Path) -> None:

@@ -13,6 +13,7 @@ from crdtmesh.links.security import is_loopback
 from crdtmesh.node.mesh_tag import TAG, decode
 from crdtmesh.node.warnings.active import ActiveWarnings
 from crdtmesh.node.warnings.failed_joins import FailedJoins
+from crdtmesh.node.warnings.name_conflicts import NameConflicts
 from crdtmesh.node.warnings.table import Condition
 from crdtmesh.node.warnings.voter_warnings import voter_warnings
 
@@ -34,18 +35,19 @@ class MemberWarnings:
         self._agent = agent
         self._noted = ActiveWarnings()
         self._contacts = FailedJoins()
+        self._conflicts = NameConflicts()
 
     def take(self, event: gossip.Event) -> None:
         """Updates the warnings for one gossip event."""
         if isinstance(event, gossip.MemberEvent):
             if event.change is gossip.MemberChange.JOINED:
-                self._noted.end(Condition.NAME_TAKEN, event.member.name)
+                self._name_accepted(event.member.name)
                 if is_unreachable_from(self._address, event.member.endpoint.host):
                     self._noted.log(Condition.APART, self._apart(event.member))
                 if self._is_of_another_cluster(event.member):
                     self._noted.log(Condition.OTHER_CLUSTER, self._ignored(event.member))
         elif isinstance(event, gossip.Established):
-            self._noted.end(Condition.NAME_TAKEN, self._node)
+            self._name_accepted(self._node)
         elif isinstance(event, gossip.ProbeFinished):
             member = self._agent.member(event.target)
             if member is not None and event.outcome is gossip.ProbeOutcome.ACKED:
@@ -61,6 +63,16 @@ class MemberWarnings:
                 host = event.source.host
                 self._noted.note(Condition.HIDDEN, host, host=host, announcement=event.detail)
         elif isinstance(event, gossip.NameConflict):
+            self._name_contested(event)
+
+    def _name_accepted(self, name: str) -> None:
+        self._conflicts.end(name)
+        self._noted.end(Condition.NAME_TAKEN, name)
+
+    def _name_contested(self, event: gossip.NameConflict) -> None:
+        holder = self._agent.member(event.name)
+        is_lasting = self._conflicts.report(event.name, now_s=time.monotonic())
+        if is_lasting and holder is not None and holder.state is gossip.MemberState.ALIVE:
             is_ours = event.claimant == self._agent.local.endpoint
             other = event.holder if is_ours else event.claimant
             self._noted.note(Condition.NAME_TAKEN, event.name, name=event.name, other=other)

@@ -1,9 +1,12 @@
 """The warnings about members."""
 
+from types import SimpleNamespace
+
 import pytest
 
 import gossip
 from crdtmesh.node.mesh_tag import TAG, MeshTag, cluster_hash
+from crdtmesh.node.warnings import member_warnings
 from crdtmesh.node.warnings.member_warnings import MemberWarnings, is_unreachable_from
 
 
@@ -34,6 +37,23 @@ async def test_remote_node_that_announces_loopback_causes_a_warning() -> None:
         (text,) = warnings.shown([], [])
         assert "'n2' announces 127.0.0.1:7946" in text
         assert "heard from 198.51.100.1" in text
+
+
+@pytest.mark.parametrize(
+    ("steps", "warns"),
+    [([0, 2, 4, 8], False), ([0, 8, 16], True), ([0, 8, "accepted", 16], False), ([0, 3_600], False)],
+)
+async def test_only_a_lasting_claim_to_a_name_causes_a_warning(steps, warns, monkeypatch, caplog) -> None:
+    async with agent_of("n1", "home") as agent:
+        warnings = MemberWarnings("n1", agent, cluster="home", tagged=cluster_hash("home"))
+        for step in steps:
+            if step == "accepted":
+                warnings.take(gossip.Established())
+            else:
+                monkeypatch.setattr(member_warnings, "time", SimpleNamespace(monotonic=lambda at_s=step: at_s))
+                warnings.take(gossip.NameConflict("n1", gossip.Endpoint("192.0.2.7", 7946), agent.local.endpoint))
+        assert warns is any("--name" in text for text in warnings.shown([], []))
+        assert warns is ("member.name_conflict" in caplog.text)
 
 
 async def test_a_node_that_knows_only_another_cluster_says_so() -> None:
