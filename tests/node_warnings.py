@@ -17,7 +17,7 @@ from crdtmesh.sdk import CallError, Client
 from tests.waits import HANG_S
 
 ABSENT_NODE = (
-    r"member\.died|link\.closed|discovery\.unanswered|host\.(disconnected|parent_gone)"
+    r"member\.died|link\.closed|discovery\.unanswered|host\.(disconnected|parent_gone)|state\.not_handed_over"
     r"|call\.failed(?!.*handler_error)|PeerLost|CallTimeout|NodeDraining|NoHost"
 )
 """The warnings about a node that the steps have stopped or partitioned: of its peers, its host, and calls to it."""

@@ -18,6 +18,7 @@ from typing import Any, Final, TypeVar
 
 from crdtmesh.common.entry_keys import INSTANCE_SEPARATOR, entry_key, page_token, split_entry_key
 from crdtmesh.mirror.journals import AWAY, PAUSE_S, Journals
+from crdtmesh.sdk.client.actor_lists import list_request
 from crdtmesh.sdk.client.client import Client
 from crdtmesh.sdk.client.watch import WatchEvent
 from crdtmesh.sdk.entries.declared_actors import (
@@ -423,7 +424,7 @@ class Mirror:
     async def _read_actors(self) -> None:
         """Reads the declared actors, and creates the tables of those with a state."""
         self._looked_s = time.monotonic()
-        found = await self._client.unary("Actors.List", actors_pb2.ListActorsRequest(system=self._system))
+        found = await self._client.unary("Actors.List", list_request(self._system))
         names = {name for actor in found.actors for name in declared_actor(actor).names}
         self._new_actors |= names - self._actors
         self._actors |= names  # an actor keeps its table while its host is away

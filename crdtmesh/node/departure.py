@@ -100,15 +100,23 @@ def heirs(voters: Voters, peers: Collection[str]) -> Collection[str]:
 
 
 async def leave(
-    removals: Removals, peers: Collection[str], *, lacking: Lacking | None = None, linked: Linked = tuple
+    removals: Removals,
+    peers: Collection[str],
+    *,
+    lacking: Lacking | None = None,
+    linked: Linked = tuple,
+    require_sent: Callable[[], Awaitable[None]] | None = None,
 ) -> None:
     """Removes this node from the voter lists permanently. If no majority responds, it stays a voter and logs that.
 
     Its machine may be released as soon as it has stopped, so it first waits for `handed_over` if `lacking` is given.
+    If that fails, `require_sent` may raise, and the node then stays on the lists.
     """
     voters = removals.voters
     if lacking is not None and await handed_over(lacking, heirs(voters, peers), linked=linked):
         _offer_runs(removals)
+    elif require_sent is not None:
+        await require_sent()
     await _await_voter_status(voters, peers)
     # A node that is behind has no vote, and cannot read from a majority. The wait ends if the transfer stalls.
     await until(lambda: removals.engine.woken().standing.rule(Basis.QUEUES) is not Rule.WAIT)
@@ -161,8 +169,6 @@ async def handed_over(lacking: Lacking, peers: Collection[str], *, linked: Linke
         else:
             stall_s_max = SHARD_TIMEOUT_S if has_response and least > EVENTS_IN_FLIGHT_MAX else RESPONSE_TIMEOUT_S
         if clock() - since_s > stall_s_max:
-            if has_response and (is_linked or least > EVENTS_IN_FLIGHT_MAX):
-                logs.event(_LOG, logging.WARNING, "state.not_handed_over", events=least)
             return False
         await asyncio.sleep(REPAIR_PERIOD_S)
 

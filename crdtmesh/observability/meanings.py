@@ -219,9 +219,8 @@ voters.not_changed
   > The node retries. If that fails, look for `storage.failed`.
 
 state.not_handed_over
-    The node stopped, its data is deleted with it, and no other node had all of that data. `events` is the number of
-    replication events that the most complete peer lacks.
-  > Start the node again if its disk still exists. Otherwise check what is missing.
+    The node stopped with writes that no other member is known to have. `events` is their number.
+  > Keep its data, and start it again where it reaches a member. If its storage was ephemeral, check what is missing.
 
 controller.no_definitions
     The Kubernetes controller waits, because its resource definitions are missing or are those of Spawn 1.

@@ -42,6 +42,12 @@ ANNOUNCED: Final = "announced_records"
 MEMBERS_MET: Final = "members_met.json"
 """Exists only as a row: the names of the members that a new node has met (`node.voting.known_members`)."""
 
+LAST_HEARD: Final = "last_heard.json"
+"""When each member was last heard (`node.members.absent_members`). It is not part of a backup."""
+
+RUN_HOLDERS: Final = "run_holders.json"
+"""The members that have the writes of each earlier run (`node.unsent_writes`). It is not part of a backup."""
+
 
 def encode_node_names(names: Iterable[str]) -> bytes:
     """Returns the contents of `POOL`, `POOL_RESTORED` or `MEMBERS_MET`."""
@@ -123,7 +129,7 @@ class NodeFiles:
 
     def move_from(self, other: "NodeFiles") -> None:
         """Moves all files from the other location to this one."""
-        for name in (NEW_DISK, LAST_STORE, *NAMES):
+        for name in (NEW_DISK, LAST_STORE, LAST_HEARD, RUN_HOLDERS, *NAMES):
             if (data := other.read(name)) is not None:
                 self.write(name, data)
                 other.write(name, None)

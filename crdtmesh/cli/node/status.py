@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from crdtmesh.cli.support.absent_members import absence
 from crdtmesh.cli.support.client import client_command
 from crdtmesh.cli.support.tables import echo, echo_table
 from crdtmesh.common.terminal_text import counted
@@ -52,6 +53,8 @@ def _show(status: NodeStatus) -> None:
         echo(_majority(status.majority))
     if status.standing.name:
         echo(_standing(status.standing))
+    for member in status.absent:
+        echo(absence(member))
     if status.standing.parted:
         echo(f"keeping records of finished work for {', '.join(status.standing.parted)}")
     echo(f"{counted(status.hosts, 'host')}; {counted(status.calls, 'call')}, {status.calls_failed} of which failed")

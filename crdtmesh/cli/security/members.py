@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
-import datetime as dt
 import json
 from typing import TYPE_CHECKING, Final
 
 import click
 
 from crdtmesh.cli.security import revoke
+from crdtmesh.cli.support.absent_members import local_time
 from crdtmesh.cli.support.client import DefaultGroup, client_command
 from crdtmesh.cli.support.tables import echo, echo_table
 
@@ -45,20 +45,15 @@ async def list_members(client: Client, *, output: str) -> None:
         (
             member.name,
             member.state,
-            member.address,
+            member.address or "-",
             "yes" if member.is_linked else "no",
             str(member.incarnation),
-            _clock(member.heard_at_ms),
+            local_time(member.heard_at_ms) if member.heard_at_ms else "-",
             cluster,
         )
         for member in members
     ]
     echo_table(("NAME", "STATE", "GOSSIP", "LINKED", "INCARNATION", "HEARD", "CLUSTER"), rows)
-
-
-def _clock(at_ms: int) -> str:
-    at = dt.datetime.fromtimestamp(at_ms // 1000, dt.UTC).astimezone()
-    return f"{at:%Y-%m-%d %H:%M:%S}" if at_ms else "-"
 
 
 @command.command()

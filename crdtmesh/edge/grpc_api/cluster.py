@@ -27,6 +27,10 @@ class MajorityMissing(RuntimeRefusal):
     """Too few voters are reachable to remove a voter or to free stock. Nothing was changed."""
 
 
+class WritesUnsent(RuntimeRefusal):
+    """The node has writes that no other member is known to have, so it can only leave by force."""
+
+
 class ReclaimBusy(RuntimeRefusal):
     """Another member has claimed the stranded rights, so only that member can free them."""
 
@@ -105,8 +109,12 @@ class ClusterView(Protocol):
             CommitLost: this node's disk failed.
         """
 
-    async def leave(self) -> None:
-        """Announces that this node leaves the mesh. The node stops afterwards."""
+    async def leave(self, *, is_forced: bool = False) -> None:
+        """Announces that this node leaves the mesh. The node stops afterwards.
+
+        Raises:
+            WritesUnsent: the node remains a member. Never raised if forced.
+        """
 
 
 @answering
@@ -193,13 +201,11 @@ class ClusterServicer(cluster_pb2_grpc.ClusterServicer):
     ) -> cluster_pb2.LeaveResponse:
         """Leaves the mesh, and responds once that is announced. Leaving continues if the caller stops waiting."""
         node = await self._node(context)
-        if self._leaving is None:
-            self._leaving = asyncio.create_task(node.leave(), name="leave")
-        try:
-            await asyncio.shield(self._leaving)
-        except Exception:
-            self._leaving = None  # allow a retry
-            raise
+        if request.force and self._leaving is not None:
+            await asyncio.wait([self._leaving])  # its refusal is no answer to this request
+        if self._leaving is None or (self._leaving.done() and self._leaving.exception()):
+            self._leaving = asyncio.create_task(node.leave(is_forced=request.force), name="leave")
+        await asyncio.shield(self._leaving)
         return cluster_pb2.LeaveResponse()
 
     async def _node(self, context: Context) -> ClusterView:

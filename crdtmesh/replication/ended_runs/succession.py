@@ -144,6 +144,11 @@ class Succession:
         self._write(CLAIMS_KEY, [records.writing(own._replace(digest=b""))])
         self.flush()  # the heir's folds conflict with those of a copy of this disk, as this node's would
 
+    @property
+    def has_left(self) -> bool:
+        """Whether `leave` has been called."""
+        return self._has_left
+
     def flush(self) -> None:
         """Records in the ledger that the open commit has a fold."""
         run = self.systems.clock.replica_id

@@ -87,6 +87,11 @@ class Trimmer:
         applied = self._reports.get((shard.system, shard.number), {}).get(peer)
         return applied is not None and all(dot in applied for dot in dots)
 
+    def unreported(self, peer: str, shard: Shard, dots: CausalContext) -> CausalContext:
+        """Returns those of these events that a peer has not reported applying."""
+        applied = self._reports.get((shard.system, shard.number), {}).get(peer)
+        return dots if applied is None else dots.difference(applied)
+
     def floor(self, shard: Shard) -> CausalContext:
         """Returns the events that may be dropped from a shard's index, because all members have applied them.
 

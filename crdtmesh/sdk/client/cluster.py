@@ -12,6 +12,7 @@ from dataclasses import dataclass
 
 from crdtmesh.common.durations import Duration
 from crdtmesh.crdts.core.values import PlainValue
+from crdtmesh.sdk.client.actor_lists import list_request
 from crdtmesh.sdk.transport.messages import message_of, read
 from crdtmesh.sdk.transport.unary import Unary
 from crdtmesh.wire import values
@@ -92,7 +93,7 @@ class Member:
 
     Attributes:
         name: the node's name.
-        state: "alive", "suspect", "dead" or "left".
+        state: "alive", "suspect", "dead" or "left"; "absent" for a member of the mesh that gossip does not know.
         address: `HOST:PORT` of its gossip port.
         incarnation: raised by the member to refute a suspicion.
         tags: the names and values that the member announces about itself.
@@ -104,6 +105,7 @@ class Member:
         certificate_ends_s: when its certificate expires, in seconds since 1970; 0 for none or unknown.
         unlinked: up to six live nodes to which it has had no link for several seconds.
         is_read_only, is_catching_up: why it does not count toward quorum at the moment.
+        is_absent: it is a member of the mesh without a link to the queried node, which may lack its latest writes.
     """
 
     name: str
@@ -120,6 +122,7 @@ class Member:
     unlinked: tuple[str, ...] = ()
     is_read_only: bool = False
     is_catching_up: bool = False
+    is_absent: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -374,6 +377,7 @@ class NodeStatus:
         remotes: the actor systems in other meshes.
         hints: recommendations, which do not indicate a problem.
         pauses: the queued work that an operator has paused.
+        absent: the members that have no link to the node.
     """
 
     name: str
@@ -402,6 +406,7 @@ class NodeStatus:
     remotes: tuple[RemoteStatus, ...] = ()
     hints: tuple[str, ...] = ()
     pauses: tuple[PauseStatus, ...] = ()
+    absent: tuple[Member, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -507,7 +512,7 @@ def _intervals(intervals: Iterable[cluster_pb2.DotInterval]) -> tuple[tuple[int,
 
 async def actors_of(unary: Unary, system: str, timeout: Duration | None) -> list[ActorInfo]:
     """Lists the actors that have a host."""
-    response = await unary("Actors.List", message_of(actors_pb2.ListActorsRequest, system=system), timeout)
+    response = await unary("Actors.List", list_request(system), timeout)
     return [
         read(ActorInfo, actor, system=actor.id.system, name=actor.id.name, is_template=actor.is_template)
         for actor in response.actors

@@ -14,6 +14,7 @@ from typing import Any, Final
 from crdtmesh.common.call_metadata import MIGRATE_ACTION
 from crdtmesh.common.dropped_fields import field_steps
 from crdtmesh.common.state_formats import formats_differ, parse_format
+from crdtmesh.sdk.client.actor_lists import list_request
 from crdtmesh.sdk.client.client import Client
 from crdtmesh.sdk.entries.declared_actors import declared_actor, type_url_of
 from crdtmesh.sdk.entries.read_values import decoded_state
@@ -76,7 +77,7 @@ class Migration:
         Raises:
             MigrationRefused: there is none, or one cannot be migrated.
         """
-        listed = await self._client.unary("Actors.List", actors_pb2.ListActorsRequest(system=self._system))
+        listed = await self._client.unary("Actors.List", list_request(self._system))
         named = [actor for actor in listed.actors if not name or name in declared_actor(actor).names]
         if not named:
             hint = f"; {nearest(name, [actor.id.name for actor in listed.actors])}" if listed.actors else ""

@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator, Iterator
 
 from crdtmesh.observability import logs
 from crdtmesh.sdk.actors.system import System
+from crdtmesh.sdk.client.actor_lists import IN_LIFESPAN
 from crdtmesh.sdk.errors import DefinitionError
 
 log = logging.getLogger("crdtmesh.sdk.host")
@@ -24,8 +25,12 @@ async def lifespan_of(system: System) -> AsyncIterator[None]:
     """
     stack = contextlib.AsyncExitStack()
     if system.lifespan is not None:
-        with _reporting_failure(system, "start"):
-            await stack.enter_async_context(system.lifespan(system))
+        token = IN_LIFESPAN.set(True)
+        try:
+            with _reporting_failure(system, "start"):
+                await stack.enter_async_context(system.lifespan(system))
+        finally:
+            IN_LIFESPAN.reset(token)
     try:
         yield
     finally:

@@ -105,7 +105,7 @@ NODE_DUTIES = {
     **because("it asks a majority", "voters, store pool, new disk"),
     **because("it forwards calls", "remote replies, remote calls, remote probes, remote window, remote {system}"),
     **because("it uses the node's identity files", "identity, renewal, revocations, revoked tokens, trust exchange"),
-    **because("it follows gossip", "membership, own tag, own address, remembered peers"),
+    **because("it follows gossip", "membership, own tag, own address, remembered peers, absent members"),
     **because("it monitors", "health, health checks, readiness, projection lag, store, store test, host-process"),
 }
 

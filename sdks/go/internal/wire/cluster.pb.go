@@ -106,7 +106,7 @@ func (x *MembersResponse) GetMembers() []*Member {
 type Member struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// "alive", "suspect", "dead" or "left".
+	// "alive", "suspect", "dead" or "left"; "absent" for a member of the mesh that gossip does not know.
 	State string `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`
 	// host:port of the gossip port.
 	Address     string            `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`
@@ -127,8 +127,10 @@ type Member struct {
 	// Up to six live nodes to which it has had no link for several seconds. Known only if `version` is set.
 	Unlinked []string `protobuf:"bytes,12,rep,name=unlinked,proto3" json:"unlinked,omitempty"`
 	// It does not count toward quorum, because it cannot write to its store or has not caught up.
-	ReadOnly      bool `protobuf:"varint,13,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"`
-	CatchingUp    bool `protobuf:"varint,14,opt,name=catching_up,json=catchingUp,proto3" json:"catching_up,omitempty"`
+	ReadOnly   bool `protobuf:"varint,13,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"`
+	CatchingUp bool `protobuf:"varint,14,opt,name=catching_up,json=catchingUp,proto3" json:"catching_up,omitempty"`
+	// It is a member of the mesh without a link to this node, which may therefore lack its latest writes.
+	Absent        bool `protobuf:"varint,15,opt,name=absent,proto3" json:"absent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -261,6 +263,13 @@ func (x *Member) GetCatchingUp() bool {
 	return false
 }
 
+func (x *Member) GetAbsent() bool {
+	if x != nil {
+		return x.Absent
+	}
+	return false
+}
+
 type StatusRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Also compute the digest of every system: O(entries).
@@ -350,8 +359,10 @@ type StatusResponse struct {
 	// The members that run an older version, each with the version whose features wait for it.
 	AwaitedMembers map[string]string `protobuf:"bytes,71,rep,name=awaited_members,json=awaitedMembers,proto3" json:"awaited_members,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	Standing       *StandingStatus   `protobuf:"bytes,80,opt,name=standing,proto3" json:"standing,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The members that have no link to this node.
+	Absent        []*Member `protobuf:"bytes,90,rep,name=absent,proto3" json:"absent,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
@@ -590,6 +601,13 @@ func (x *StatusResponse) GetAwaitedMembers() map[string]string {
 func (x *StatusResponse) GetStanding() *StandingStatus {
 	if x != nil {
 		return x.Standing
+	}
+	return nil
+}
+
+func (x *StatusResponse) GetAbsent() []*Member {
+	if x != nil {
+		return x.Absent
 	}
 	return nil
 }
@@ -1806,7 +1824,9 @@ func (x *RevokeResponse) GetUnable() []string {
 }
 
 type LeaveRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Leave even if the node has writes that no other member is known to have. They are lost with its data.
+	Force         bool `protobuf:"varint,1,opt,name=force,proto3" json:"force,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1839,6 +1859,13 @@ func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use LeaveRequest.ProtoReflect.Descriptor instead.
 func (*LeaveRequest) Descriptor() ([]byte, []int) {
 	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *LeaveRequest) GetForce() bool {
+	if x != nil {
+		return x.Force
+	}
+	return false
 }
 
 type LeaveResponse struct {
@@ -2701,7 +2728,7 @@ const file_crdtmesh_v1_cluster_proto_rawDesc = "" +
 	"\x19crdtmesh/v1/cluster.proto\x12\vcrdtmesh.v1\x1a\x17crdtmesh/v1/state.proto\x1a\x18crdtmesh/v1/values.proto\"\x10\n" +
 	"\x0eMembersRequest\"@\n" +
 	"\x0fMembersResponse\x12-\n" +
-	"\amembers\x18\x01 \x03(\v2\x13.crdtmesh.v1.MemberR\amembers\"\xea\x03\n" +
+	"\amembers\x18\x01 \x03(\v2\x13.crdtmesh.v1.MemberR\amembers\"\x82\x04\n" +
 	"\x06Member\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\tR\x05state\x12\x18\n" +
@@ -2718,12 +2745,13 @@ const file_crdtmesh_v1_cluster_proto_rawDesc = "" +
 	"\bunlinked\x18\f \x03(\tR\bunlinked\x12\x1b\n" +
 	"\tread_only\x18\r \x01(\bR\breadOnly\x12\x1f\n" +
 	"\vcatching_up\x18\x0e \x01(\bR\n" +
-	"catchingUp\x1a7\n" +
+	"catchingUp\x12\x16\n" +
+	"\x06absent\x18\x0f \x01(\bR\x06absent\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\")\n" +
 	"\rStatusRequest\x12\x18\n" +
-	"\adigests\x18\x01 \x01(\bR\adigests\"\x86\v\n" +
+	"\adigests\x18\x01 \x01(\bR\adigests\"\xb3\v\n" +
 	"\x0eStatusResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\tR\acluster\x12\x18\n" +
@@ -2757,7 +2785,8 @@ const file_crdtmesh_v1_cluster_proto_rawDesc = "" +
 	"\vlocal_hosts\x18F \x01(\rH\x00R\n" +
 	"localHosts\x88\x01\x01\x12X\n" +
 	"\x0fawaited_members\x18G \x03(\v2/.crdtmesh.v1.StatusResponse.AwaitedMembersEntryR\x0eawaitedMembers\x127\n" +
-	"\bstanding\x18P \x01(\v2\x1b.crdtmesh.v1.StandingStatusR\bstanding\x1a;\n" +
+	"\bstanding\x18P \x01(\v2\x1b.crdtmesh.v1.StandingStatusR\bstanding\x12+\n" +
+	"\x06absent\x18Z \x03(\v2\x13.crdtmesh.v1.MemberR\x06absent\x1a;\n" +
 	"\rCountersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1aA\n" +
@@ -2852,8 +2881,9 @@ const file_crdtmesh_v1_cluster_proto_rawDesc = "" +
 	"\arecords\x18\x01 \x01(\tR\arecords\x12\x1b\n" +
 	"\tlacks_key\x18\x02 \x01(\bR\blacksKey\x12 \n" +
 	"\vunconfirmed\x18\x03 \x03(\tR\vunconfirmed\x12\x16\n" +
-	"\x06unable\x18\x04 \x03(\tR\x06unableJ\x04\b\x05\x10\x06\"\x0e\n" +
-	"\fLeaveRequest\"\x0f\n" +
+	"\x06unable\x18\x04 \x03(\tR\x06unableJ\x04\b\x05\x10\x06\"$\n" +
+	"\fLeaveRequest\x12\x14\n" +
+	"\x05force\x18\x01 \x01(\bR\x05force\"\x0f\n" +
 	"\rLeaveResponse\"M\n" +
 	"\x0eExplainRequest\x12'\n" +
 	"\x03key\x18\x01 \x01(\v2\x15.crdtmesh.v1.StateKeyR\x03key\x12\x12\n" +
@@ -3005,44 +3035,45 @@ var file_crdtmesh_v1_cluster_proto_depIdxs = []int32{
 	6,  // 13: crdtmesh.v1.StatusResponse.pauses:type_name -> crdtmesh.v1.PauseStatus
 	36, // 14: crdtmesh.v1.StatusResponse.awaited_members:type_name -> crdtmesh.v1.StatusResponse.AwaitedMembersEntry
 	5,  // 15: crdtmesh.v1.StatusResponse.standing:type_name -> crdtmesh.v1.StandingStatus
-	9,  // 16: crdtmesh.v1.StorageStatus.unheld:type_name -> crdtmesh.v1.UnheldStore
-	19, // 17: crdtmesh.v1.ReclaimResponse.counters:type_name -> crdtmesh.v1.StrandedCounter
-	37, // 18: crdtmesh.v1.ExplainRequest.key:type_name -> crdtmesh.v1.StateKey
-	37, // 19: crdtmesh.v1.ExplainResponse.key:type_name -> crdtmesh.v1.StateKey
-	38, // 20: crdtmesh.v1.ExplainResponse.value:type_name -> crdtmesh.v1.Value
-	26, // 21: crdtmesh.v1.ExplainResponse.writers:type_name -> crdtmesh.v1.EntryWriter
-	25, // 22: crdtmesh.v1.ExplainResponse.peer:type_name -> crdtmesh.v1.ExplainResponse
-	27, // 23: crdtmesh.v1.EntryWriter.live:type_name -> crdtmesh.v1.DotInterval
-	27, // 24: crdtmesh.v1.EntryWriter.applied:type_name -> crdtmesh.v1.DotInterval
-	27, // 25: crdtmesh.v1.EntryWriter.known:type_name -> crdtmesh.v1.DotInterval
-	37, // 26: crdtmesh.v1.ChangesRequest.key:type_name -> crdtmesh.v1.StateKey
-	37, // 27: crdtmesh.v1.ChangesResponse.key:type_name -> crdtmesh.v1.StateKey
-	30, // 28: crdtmesh.v1.ChangesResponse.changes:type_name -> crdtmesh.v1.EntryChange
-	31, // 29: crdtmesh.v1.ChangesResponse.revisions:type_name -> crdtmesh.v1.Revision
-	38, // 30: crdtmesh.v1.EntryChange.before:type_name -> crdtmesh.v1.Value
-	38, // 31: crdtmesh.v1.EntryChange.after:type_name -> crdtmesh.v1.Value
-	38, // 32: crdtmesh.v1.Revision.value:type_name -> crdtmesh.v1.Value
-	0,  // 33: crdtmesh.v1.Cluster.Members:input_type -> crdtmesh.v1.MembersRequest
-	3,  // 34: crdtmesh.v1.Cluster.Status:input_type -> crdtmesh.v1.StatusRequest
-	15, // 35: crdtmesh.v1.Cluster.RemoveMember:input_type -> crdtmesh.v1.RemoveMemberRequest
-	20, // 36: crdtmesh.v1.Cluster.Revoke:input_type -> crdtmesh.v1.RevokeRequest
-	17, // 37: crdtmesh.v1.Cluster.Reclaim:input_type -> crdtmesh.v1.ReclaimRequest
-	24, // 38: crdtmesh.v1.Cluster.Explain:input_type -> crdtmesh.v1.ExplainRequest
-	28, // 39: crdtmesh.v1.Cluster.Changes:input_type -> crdtmesh.v1.ChangesRequest
-	22, // 40: crdtmesh.v1.Cluster.Leave:input_type -> crdtmesh.v1.LeaveRequest
-	1,  // 41: crdtmesh.v1.Cluster.Members:output_type -> crdtmesh.v1.MembersResponse
-	4,  // 42: crdtmesh.v1.Cluster.Status:output_type -> crdtmesh.v1.StatusResponse
-	16, // 43: crdtmesh.v1.Cluster.RemoveMember:output_type -> crdtmesh.v1.RemoveMemberResponse
-	21, // 44: crdtmesh.v1.Cluster.Revoke:output_type -> crdtmesh.v1.RevokeResponse
-	18, // 45: crdtmesh.v1.Cluster.Reclaim:output_type -> crdtmesh.v1.ReclaimResponse
-	25, // 46: crdtmesh.v1.Cluster.Explain:output_type -> crdtmesh.v1.ExplainResponse
-	29, // 47: crdtmesh.v1.Cluster.Changes:output_type -> crdtmesh.v1.ChangesResponse
-	23, // 48: crdtmesh.v1.Cluster.Leave:output_type -> crdtmesh.v1.LeaveResponse
-	41, // [41:49] is the sub-list for method output_type
-	33, // [33:41] is the sub-list for method input_type
-	33, // [33:33] is the sub-list for extension type_name
-	33, // [33:33] is the sub-list for extension extendee
-	0,  // [0:33] is the sub-list for field type_name
+	2,  // 16: crdtmesh.v1.StatusResponse.absent:type_name -> crdtmesh.v1.Member
+	9,  // 17: crdtmesh.v1.StorageStatus.unheld:type_name -> crdtmesh.v1.UnheldStore
+	19, // 18: crdtmesh.v1.ReclaimResponse.counters:type_name -> crdtmesh.v1.StrandedCounter
+	37, // 19: crdtmesh.v1.ExplainRequest.key:type_name -> crdtmesh.v1.StateKey
+	37, // 20: crdtmesh.v1.ExplainResponse.key:type_name -> crdtmesh.v1.StateKey
+	38, // 21: crdtmesh.v1.ExplainResponse.value:type_name -> crdtmesh.v1.Value
+	26, // 22: crdtmesh.v1.ExplainResponse.writers:type_name -> crdtmesh.v1.EntryWriter
+	25, // 23: crdtmesh.v1.ExplainResponse.peer:type_name -> crdtmesh.v1.ExplainResponse
+	27, // 24: crdtmesh.v1.EntryWriter.live:type_name -> crdtmesh.v1.DotInterval
+	27, // 25: crdtmesh.v1.EntryWriter.applied:type_name -> crdtmesh.v1.DotInterval
+	27, // 26: crdtmesh.v1.EntryWriter.known:type_name -> crdtmesh.v1.DotInterval
+	37, // 27: crdtmesh.v1.ChangesRequest.key:type_name -> crdtmesh.v1.StateKey
+	37, // 28: crdtmesh.v1.ChangesResponse.key:type_name -> crdtmesh.v1.StateKey
+	30, // 29: crdtmesh.v1.ChangesResponse.changes:type_name -> crdtmesh.v1.EntryChange
+	31, // 30: crdtmesh.v1.ChangesResponse.revisions:type_name -> crdtmesh.v1.Revision
+	38, // 31: crdtmesh.v1.EntryChange.before:type_name -> crdtmesh.v1.Value
+	38, // 32: crdtmesh.v1.EntryChange.after:type_name -> crdtmesh.v1.Value
+	38, // 33: crdtmesh.v1.Revision.value:type_name -> crdtmesh.v1.Value
+	0,  // 34: crdtmesh.v1.Cluster.Members:input_type -> crdtmesh.v1.MembersRequest
+	3,  // 35: crdtmesh.v1.Cluster.Status:input_type -> crdtmesh.v1.StatusRequest
+	15, // 36: crdtmesh.v1.Cluster.RemoveMember:input_type -> crdtmesh.v1.RemoveMemberRequest
+	20, // 37: crdtmesh.v1.Cluster.Revoke:input_type -> crdtmesh.v1.RevokeRequest
+	17, // 38: crdtmesh.v1.Cluster.Reclaim:input_type -> crdtmesh.v1.ReclaimRequest
+	24, // 39: crdtmesh.v1.Cluster.Explain:input_type -> crdtmesh.v1.ExplainRequest
+	28, // 40: crdtmesh.v1.Cluster.Changes:input_type -> crdtmesh.v1.ChangesRequest
+	22, // 41: crdtmesh.v1.Cluster.Leave:input_type -> crdtmesh.v1.LeaveRequest
+	1,  // 42: crdtmesh.v1.Cluster.Members:output_type -> crdtmesh.v1.MembersResponse
+	4,  // 43: crdtmesh.v1.Cluster.Status:output_type -> crdtmesh.v1.StatusResponse
+	16, // 44: crdtmesh.v1.Cluster.RemoveMember:output_type -> crdtmesh.v1.RemoveMemberResponse
+	21, // 45: crdtmesh.v1.Cluster.Revoke:output_type -> crdtmesh.v1.RevokeResponse
+	18, // 46: crdtmesh.v1.Cluster.Reclaim:output_type -> crdtmesh.v1.ReclaimResponse
+	25, // 47: crdtmesh.v1.Cluster.Explain:output_type -> crdtmesh.v1.ExplainResponse
+	29, // 48: crdtmesh.v1.Cluster.Changes:output_type -> crdtmesh.v1.ChangesResponse
+	23, // 49: crdtmesh.v1.Cluster.Leave:output_type -> crdtmesh.v1.LeaveResponse
+	42, // [42:50] is the sub-list for method output_type
+	34, // [34:42] is the sub-list for method input_type
+	34, // [34:34] is the sub-list for extension type_name
+	34, // [34:34] is the sub-list for extension extendee
+	0,  // [0:34] is the sub-list for field type_name
 }
 
 func init() { file_crdtmesh_v1_cluster_proto_init() }

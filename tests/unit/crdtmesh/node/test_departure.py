@@ -66,21 +66,19 @@ async def test_nodes_that_stop_at_once_all_stay_on_the_list() -> None:
 
 
 @pytest.mark.parametrize(
-    ("told", "expected", "warns"),
+    ("told", "expected"),
     [
-        ([{"b": 40_000, "c": 50_000}, {"b": 20_000, "c": 30_000}, {"b": 0, "c": 20_000}], True, False),
-        ([{"b": 40_000}], False, True),
-        ([{"b": 40}], False, False),  # in flight from a third node
-        ([{}], False, False),  # a peer of an earlier release
-        ([{"gone": 0}], False, False),
+        ([{"b": 40_000, "c": 50_000}, {"b": 20_000, "c": 30_000}, {"b": 0, "c": 20_000}], True),
+        ([{"b": 40_000}], False),
+        ([{"b": 40}], False),  # in flight from a third node
+        ([{}], False),  # a peer of an earlier release
+        ([{"gone": 0}], False),
     ],
 )
 async def test_ephemeral_node_waits_until_another_node_has_all_its_data(
     monkeypatch: pytest.MonkeyPatch,
-    caplog: pytest.LogCaptureFixture,
     told: list[dict[str, int]],
     expected: bool,
-    warns: bool,
 ) -> None:
     for name in ("SHARD_TIMEOUT_S", "RESPONSE_TIMEOUT_S", "REPAIR_PERIOD_S"):
         monkeypatch.setattr(departure, name, 0.01)
@@ -89,7 +87,6 @@ async def test_ephemeral_node_waits_until_another_node_has_all_its_data(
         return told.pop(0) if len(told) > 1 else told[0]
 
     assert expected is await departure.handed_over(lacking, ["b", "c"])
-    assert warns is ("state.not_handed_over" in caplog.text)
     assert not await departure.handed_over(lacking, [])
 
 
@@ -185,9 +182,7 @@ async def test_handover_of_a_few_large_events_continues_while_the_link_is_up(mon
     assert await departure.handed_over(lacking, ["b"], linked=lambda: ["b"])
 
 
-async def test_stalled_handover_over_a_live_link_ends_with_a_warning(
-    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
-) -> None:
+async def test_stalled_handover_over_a_live_link_ends(monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("LINKED_STALL_S_MAX", "REPAIR_PERIOD_S"):
         monkeypatch.setattr(departure, name, 0.001)
 
@@ -195,4 +190,3 @@ async def test_stalled_handover_over_a_live_link_ends_with_a_warning(
         return {"b": 2}
 
     assert not await departure.handed_over(lacking, ["b"], linked=lambda: ["b"])
-    assert "state.not_handed_over" in caplog.text

@@ -19,7 +19,7 @@ class MembersResponse(_message.Message):
     def __init__(self, members: _Optional[_Iterable[_Union[Member, _Mapping]]] = ...) -> None: ...
 
 class Member(_message.Message):
-    __slots__ = ("name", "state", "address", "incarnation", "tags", "linked", "start_id", "state_ms", "heard_at_ms", "version", "certificate_ends_s", "unlinked", "read_only", "catching_up")
+    __slots__ = ("name", "state", "address", "incarnation", "tags", "linked", "start_id", "state_ms", "heard_at_ms", "version", "certificate_ends_s", "unlinked", "read_only", "catching_up", "absent")
     class TagsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -41,6 +41,7 @@ class Member(_message.Message):
     UNLINKED_FIELD_NUMBER: _ClassVar[int]
     READ_ONLY_FIELD_NUMBER: _ClassVar[int]
     CATCHING_UP_FIELD_NUMBER: _ClassVar[int]
+    ABSENT_FIELD_NUMBER: _ClassVar[int]
     name: str
     state: str
     address: str
@@ -55,7 +56,8 @@ class Member(_message.Message):
     unlinked: _containers.RepeatedScalarFieldContainer[str]
     read_only: bool
     catching_up: bool
-    def __init__(self, name: _Optional[str] = ..., state: _Optional[str] = ..., address: _Optional[str] = ..., incarnation: _Optional[int] = ..., tags: _Optional[_Mapping[str, str]] = ..., linked: _Optional[bool] = ..., start_id: _Optional[str] = ..., state_ms: _Optional[int] = ..., heard_at_ms: _Optional[int] = ..., version: _Optional[str] = ..., certificate_ends_s: _Optional[int] = ..., unlinked: _Optional[_Iterable[str]] = ..., read_only: _Optional[bool] = ..., catching_up: _Optional[bool] = ...) -> None: ...
+    absent: bool
+    def __init__(self, name: _Optional[str] = ..., state: _Optional[str] = ..., address: _Optional[str] = ..., incarnation: _Optional[int] = ..., tags: _Optional[_Mapping[str, str]] = ..., linked: _Optional[bool] = ..., start_id: _Optional[str] = ..., state_ms: _Optional[int] = ..., heard_at_ms: _Optional[int] = ..., version: _Optional[str] = ..., certificate_ends_s: _Optional[int] = ..., unlinked: _Optional[_Iterable[str]] = ..., read_only: _Optional[bool] = ..., catching_up: _Optional[bool] = ..., absent: _Optional[bool] = ...) -> None: ...
 
 class StatusRequest(_message.Message):
     __slots__ = ("digests",)
@@ -64,7 +66,7 @@ class StatusRequest(_message.Message):
     def __init__(self, digests: _Optional[bool] = ...) -> None: ...
 
 class StatusResponse(_message.Message):
-    __slots__ = ("name", "cluster", "version", "start_id", "uptime_s", "state", "listeners", "peers", "systems", "hosts", "calls", "calls_failed", "warnings", "counters", "security", "lags", "majority", "compiled", "storage", "work", "consumer_lags", "projection_lags", "remotes", "hints", "pauses", "knows_rates", "knows_init_effects", "local_hosts", "awaited_members", "standing")
+    __slots__ = ("name", "cluster", "version", "start_id", "uptime_s", "state", "listeners", "peers", "systems", "hosts", "calls", "calls_failed", "warnings", "counters", "security", "lags", "majority", "compiled", "storage", "work", "consumer_lags", "projection_lags", "remotes", "hints", "pauses", "knows_rates", "knows_init_effects", "local_hosts", "awaited_members", "standing", "absent")
     class CountersEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -109,6 +111,7 @@ class StatusResponse(_message.Message):
     LOCAL_HOSTS_FIELD_NUMBER: _ClassVar[int]
     AWAITED_MEMBERS_FIELD_NUMBER: _ClassVar[int]
     STANDING_FIELD_NUMBER: _ClassVar[int]
+    ABSENT_FIELD_NUMBER: _ClassVar[int]
     name: str
     cluster: str
     version: str
@@ -139,7 +142,8 @@ class StatusResponse(_message.Message):
     local_hosts: int
     awaited_members: _containers.ScalarMap[str, str]
     standing: StandingStatus
-    def __init__(self, name: _Optional[str] = ..., cluster: _Optional[str] = ..., version: _Optional[str] = ..., start_id: _Optional[str] = ..., uptime_s: _Optional[float] = ..., state: _Optional[str] = ..., listeners: _Optional[_Iterable[str]] = ..., peers: _Optional[_Iterable[_Union[PeerStatus, _Mapping]]] = ..., systems: _Optional[_Iterable[_Union[SystemStatus, _Mapping]]] = ..., hosts: _Optional[int] = ..., calls: _Optional[int] = ..., calls_failed: _Optional[int] = ..., warnings: _Optional[_Iterable[str]] = ..., counters: _Optional[_Mapping[str, int]] = ..., security: _Optional[_Union[SecurityStatus, _Mapping]] = ..., lags: _Optional[_Iterable[_Union[PeerLag, _Mapping]]] = ..., majority: _Optional[_Union[MajorityStatus, _Mapping]] = ..., compiled: _Optional[bool] = ..., storage: _Optional[_Union[StorageStatus, _Mapping]] = ..., work: _Optional[_Iterable[_Union[WorkStatus, _Mapping]]] = ..., consumer_lags: _Optional[_Iterable[_Union[SourceLag, _Mapping]]] = ..., projection_lags: _Optional[_Iterable[_Union[SourceLag, _Mapping]]] = ..., remotes: _Optional[_Iterable[_Union[RemoteStatus, _Mapping]]] = ..., hints: _Optional[_Iterable[str]] = ..., pauses: _Optional[_Iterable[_Union[PauseStatus, _Mapping]]] = ..., knows_rates: _Optional[bool] = ..., knows_init_effects: _Optional[bool] = ..., local_hosts: _Optional[int] = ..., awaited_members: _Optional[_Mapping[str, str]] = ..., standing: _Optional[_Union[StandingStatus, _Mapping]] = ...) -> None: ...
+    absent: _containers.RepeatedCompositeFieldContainer[Member]
+    def __init__(self, name: _Optional[str] = ..., cluster: _Optional[str] = ..., version: _Optional[str] = ..., start_id: _Optional[str] = ..., uptime_s: _Optional[float] = ..., state: _Optional[str] = ..., listeners: _Optional[_Iterable[str]] = ..., peers: _Optional[_Iterable[_Union[PeerStatus, _Mapping]]] = ..., systems: _Optional[_Iterable[_Union[SystemStatus, _Mapping]]] = ..., hosts: _Optional[int] = ..., calls: _Optional[int] = ..., calls_failed: _Optional[int] = ..., warnings: _Optional[_Iterable[str]] = ..., counters: _Optional[_Mapping[str, int]] = ..., security: _Optional[_Union[SecurityStatus, _Mapping]] = ..., lags: _Optional[_Iterable[_Union[PeerLag, _Mapping]]] = ..., majority: _Optional[_Union[MajorityStatus, _Mapping]] = ..., compiled: _Optional[bool] = ..., storage: _Optional[_Union[StorageStatus, _Mapping]] = ..., work: _Optional[_Iterable[_Union[WorkStatus, _Mapping]]] = ..., consumer_lags: _Optional[_Iterable[_Union[SourceLag, _Mapping]]] = ..., projection_lags: _Optional[_Iterable[_Union[SourceLag, _Mapping]]] = ..., remotes: _Optional[_Iterable[_Union[RemoteStatus, _Mapping]]] = ..., hints: _Optional[_Iterable[str]] = ..., pauses: _Optional[_Iterable[_Union[PauseStatus, _Mapping]]] = ..., knows_rates: _Optional[bool] = ..., knows_init_effects: _Optional[bool] = ..., local_hosts: _Optional[int] = ..., awaited_members: _Optional[_Mapping[str, str]] = ..., standing: _Optional[_Union[StandingStatus, _Mapping]] = ..., absent: _Optional[_Iterable[_Union[Member, _Mapping]]] = ...) -> None: ...
 
 class StandingStatus(_message.Message):
     __slots__ = ("name", "sources", "missing_events", "lacks_directory", "parted")
@@ -346,8 +350,10 @@ class RevokeResponse(_message.Message):
     def __init__(self, records: _Optional[str] = ..., lacks_key: _Optional[bool] = ..., unconfirmed: _Optional[_Iterable[str]] = ..., unable: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class LeaveRequest(_message.Message):
-    __slots__ = ()
-    def __init__(self) -> None: ...
+    __slots__ = ("force",)
+    FORCE_FIELD_NUMBER: _ClassVar[int]
+    force: bool
+    def __init__(self, force: _Optional[bool] = ...) -> None: ...
 
 class LeaveResponse(_message.Message):
     __slots__ = ()

@@ -8,7 +8,7 @@ from typing import Any, cast
 
 import pytest
 
-from crdtmesh.edge.grpc_api.cluster import ClusterServicer
+from crdtmesh.edge.grpc_api.cluster import ClusterServicer, WritesUnsent
 from crdtmesh.wire.gen.crdtmesh.v1 import cluster_pb2
 
 
@@ -20,9 +20,9 @@ class Leaving:
         self.left = 0
         self.failure: Exception | None = None
 
-    async def leave(self) -> None:
+    async def leave(self, *, is_forced: bool) -> None:
         await self.taken.wait()
-        if self.failure is not None:
+        if self.failure is not None and not is_forced:
             raise self.failure
         self.left += 1
 
@@ -57,6 +57,21 @@ async def test_a_leave_that_failed_may_be_asked_for_again() -> None:
         await servicer.Leave(cluster_pb2.LeaveRequest(), cast("Any", None))
     view.failure = None
     await servicer.Leave(cluster_pb2.LeaveRequest(), cast("Any", None))
+    assert 1 == view.left
+
+
+@pytest.mark.parametrize("has_ended", [False, True])
+async def test_forced_leave_does_not_get_the_refusal_of_an_abandoned_request(has_ended: bool) -> None:
+    view = Leaving()
+    view.failure = WritesUnsent("unsent")
+    servicer = view.servicer()
+    impatient = asyncio.create_task(servicer.Leave(cluster_pb2.LeaveRequest(), cast("Any", None)))
+    await asyncio.sleep(0)
+    impatient.cancel()
+    view.taken.set()
+    if has_ended:
+        await asyncio.wait([impatient])
+    await servicer.Leave(cluster_pb2.LeaveRequest(force=True), cast("Any", None))
     assert 1 == view.left
 
 

@@ -1,0 +1,95 @@
+"""Keeps a node from leaving with unsent writes, and reports those with which it stops."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import Callable, Mapping
+from typing import Final
+
+from crdtmesh.common.terminal_text import counted
+from crdtmesh.edge.grpc_api.cluster import WritesUnsent
+from crdtmesh.node.departure import REPAIR_PERIOD_S, RESPONSE_TIMEOUT_S, Linked, handed_over, heirs
+from crdtmesh.node.members.membership import Membership
+from crdtmesh.node.unsent_writes import UnsentWrites
+from crdtmesh.node.voting.voters import Voters
+from crdtmesh.observability import logs
+from crdtmesh.persistence.node_files import NodeFiles
+from crdtmesh.replication.replica import Replica
+
+_LOG: Final = logging.getLogger(__name__)
+
+
+class Handover:
+    """The checks for unsent writes in `leave` and in a stop."""
+
+    def __init__(
+        self, replica: Replica, files: NodeFiles, voters: Voters, membership: Membership, linked: Linked
+    ) -> None:
+        self._replica = replica
+        self._voters = voters
+        self._membership = membership
+        self._linked = linked
+        self._unsent = UnsentWrites(replica, files, lambda: {*voters.enrolled(), *membership.peers()})
+        # The peers that have confirmed all events since the node was drained.
+        self._complete: set[str] = set()
+
+    async def lacking(self) -> Mapping[str, int]:
+        """Polls the peers of the drained node, and returns how many events each of them lacks."""
+        found = await self._membership.lacking()
+        self._complete.update(name for name, events in found.items() if not events)
+        return found
+
+    async def require_before_drain(self) -> None:
+        """Waits until a peer has the writes so far, while the node still serves.
+
+        Raises:
+            WritesUnsent: no peer is reachable, or the transfer has stalled.
+        """
+        began = self._events()
+
+        async def lacking() -> Mapping[str, int]:
+            # Under constant writes a peer always lacks the latest events. They are awaited after the drain.
+            since = self._events() - began
+            return {name: max(0, events - since) for name, events in (await self._membership.lacking()).items()}
+
+        if not self._unsent.count():
+            return
+        if await handed_over(lacking, heirs(self._voters, self._membership.peers()), linked=self._linked):
+            return
+        if count := self._unsent.count():
+            raise self._refusal(count, "keeps serving. Connect it to")
+
+    async def require_after_drain(self, keeps_waiting: Callable[[], bool]) -> None:
+        """Checks again after the transfer has failed, because calls may have written during the drain.
+
+        Raises:
+            WritesUnsent: there are unsent writes, and `keeps_waiting` has returned False.
+        """
+        while count := self._count():
+            if not keeps_waiting():
+                raise self._refusal(count, "stops, but remains a member. Keep its data, start it within reach of")
+            await asyncio.sleep(10 * REPAIR_PERIOD_S)
+
+    async def report(self, *, may_ask: bool) -> None:
+        """Logs the unsent writes of a stopping node, and records the others for its next start."""
+        if may_ask and self._count():  # the reports of anti-entropy lack the latest writes
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(RESPONSE_TIMEOUT_S):
+                    await handed_over(self.lacking, self._linked())
+        if count := self._count():
+            logs.event(_LOG, logging.WARNING, "state.not_handed_over", events=count)
+        self._unsent.store(self._complete)
+
+    def _count(self) -> int:
+        return 0 if self._complete else self._unsent.count()
+
+    def _events(self) -> int:
+        return sum(self._replica.applied_by_run().values())
+
+    def _refusal(self, count: int, remedy: str) -> WritesUnsent:
+        return WritesUnsent(
+            f"this node has {counted(count, 'write')} that no other node is known to have, so it {remedy} another "
+            f"member ({', '.join(self._unsent.others()):.200}), and leave again. To accept the loss, use --force"
+        )

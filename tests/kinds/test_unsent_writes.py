@@ -1,0 +1,181 @@
+"""A node does not leave with writes that only it has, says so when it stops, and names the members that are absent."""
+
+import asyncio
+from unittest import mock
+
+import pytest
+
+from crdtmesh.node import handover
+from crdtmesh.node.node import Node
+from crdtmesh.sdk.errors import InvalidRequest
+from tests.applications.machines import simulate
+from tests.kinds.shop import shop
+
+pytestmark = pytest.mark.slow
+
+system, _ = shop()
+
+WRITES = {
+    "entry": lambda client: client.counter("shop", "sales").increment(1),
+    "delayed call": lambda client: client.send("shop", "account", "book", "fee", delay=7_200),
+}
+
+
+@pytest.fixture
+def warned():
+    """Returns a function that counts the warnings about unsent writes."""
+    with mock.patch.object(handover, "logs") as logs:
+        yield lambda: sum(call.args[2] == "state.not_handed_over" for call in logs.event.call_args_list)
+
+
+async def leave(cluster, name, **options):
+    """Polls for the reply, because the simulation would skip an idle wait."""
+    leaving = asyncio.ensure_future(cluster.client(name, timeout=60).leave(**options))
+    await cluster.until(leaving.done)
+    await leaving
+
+
+async def restart(cluster, name, **settings):
+    await cluster.retire(name)
+    cluster.absent.discard(name)
+    cluster._settings[name].update(settings)
+    cluster.start(name)
+    await cluster.wait(15)
+
+
+@pytest.mark.parametrize(
+    ("write", "votes", "wait_s", "restarts"),
+    [("entry", True, 0, False), ("entry", False, 40, True), ("delayed call", True, 40, False)],
+)
+def test_isolated_node_refuses_to_leave_until_a_peer_has_its_writes(write, votes, wait_s, restarts, warned):
+    async def scenario(cluster):
+        if not votes:
+            await restart(cluster, "n3", votes=False)
+        cluster.partition("n3")
+        await cluster.wait(wait_s)
+        await WRITES[write](cluster.client("n3"))
+        if restarts:
+            await restart(cluster, "n3")
+            assert 1 == warned()
+        client = cluster.client("n3", timeout=60)
+        with pytest.raises(InvalidRequest, match=r"no other node is known to have.*keeps serving.*n1, n2.*--force"):
+            await leave(cluster, "n3")
+        await client.counter("shop", "later").increment(1)
+        await cluster.recover()
+        await cluster.until(lambda: cluster.is_linked("n3"))
+        await leave(cluster, "n3")
+        await cluster.wait(5)
+        assert 1 == await cluster.client("n1").counter("shop", "later").get()
+        assert () == (await cluster.client("n1").status()).absent
+        assert restarts == warned()
+
+    simulate(scenario, system)
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_isolated_node_leaves_if_its_peers_have_all_its_writes(restarts, warned):
+    async def scenario(cluster):
+        await WRITES["entry"](cluster.client("n3"))
+        await cluster.wait(30)
+        cluster.partition("n3")
+        await cluster.wait(200)
+        if restarts:
+            await restart(cluster, "n3")
+        await leave(cluster, "n3")
+        await cluster.retire("n3")
+        assert 0 == warned()
+
+    simulate(scenario, system)
+
+
+def test_forced_leave_accepts_the_loss_and_logs_it(warned):
+    async def scenario(cluster):
+        cluster.partition("n3")
+        await WRITES["entry"](cluster.client("n3"))
+        await leave(cluster, "n3", force=True)
+        await cluster.retire("n3")
+        assert 1 == warned()
+
+    simulate(scenario, system)
+
+
+def test_node_stays_a_member_if_its_peers_are_lost_during_the_drain():
+    async def scenario(cluster):
+        drain = Node.drain
+
+        async def lose_peers(node, **options):
+            if not node.is_draining:
+                is_draining.set()
+                await asyncio.sleep(3)
+            await drain(node, **options)
+
+        is_draining = asyncio.Event()
+        node = cluster.latest["n3"]
+        with mock.patch.object(Node, "drain", lose_peers), mock.patch.object(node, "request_stop") as request_stop:
+            leaving = asyncio.ensure_future(leave(cluster, "n3"))
+            await cluster.until(is_draining.is_set)
+            cluster.partition("n3")
+            await WRITES["entry"](cluster.client("n3"))
+            with pytest.raises(InvalidRequest, match="remains a member"):
+                await leaving
+        assert "remains a member" in node.failure
+        request_stop.assert_called_once()
+        cluster.crash("n3")  # the simulation takes an exit with a failure for an error
+        await cluster.recover()
+        await cluster.wait(10)
+        assert 1 == await cluster.client("n1").counter("shop", "sales").get()
+
+    simulate(scenario, system)
+
+
+def test_node_answers_for_the_writes_of_a_node_that_has_left():
+    async def scenario(cluster):
+        cluster.partition("n1")
+        await cluster.wait(40)
+        await WRITES["entry"](cluster.client("n3"))
+        await leave(cluster, "n3")
+        await cluster.retire("n3")
+        with pytest.raises(InvalidRequest, match="keeps serving"):
+            await leave(cluster, "n2")
+
+    simulate(scenario, system)
+
+
+def test_all_nodes_leave_in_turn_right_after_a_write(warned):
+    async def scenario(cluster):
+        for name in "n3", "n2", "n1":
+            client = cluster.client(name, timeout=60)
+            await WRITES["entry"](client)
+            await leave(cluster, name)
+            await cluster.retire(name)
+        assert 0 == warned()
+
+    simulate(scenario, system)
+
+
+@pytest.mark.parametrize("crashes", [False, True])
+def test_absent_member_is_listed_with_its_last_contact_after_a_restart(crashes, warned):
+    async def scenario(cluster):
+        await restart(cluster, "n3", votes=False)
+        assert () == (await cluster.client("n1").status()).absent
+        await WRITES["entry"](cluster.client("n3"))
+        await cluster.retire("n3")
+        await cluster.wait(20)
+        (before,) = (await cluster.client("n1").status()).absent
+        await cluster.retire("n2")
+        if crashes:
+            cluster.crash("n1")
+            cluster.start("n1")
+            await cluster.wait(15)
+        else:
+            await restart(cluster, "n1")
+        client = cluster.client("n1")
+        status = await client.status()
+        assert ["n2", "n3"] == [member.name for member in status.absent]
+        assert 0 < before.heard_at_ms
+        assert pytest.approx(before.heard_at_ms, abs=100) == status.absent[1].heard_at_ms
+        assert ["alive", "absent", "absent"] == [member.state for member in await client.members()]
+        assert [] == [warning for warning in status.warnings if "n3" in warning]
+        assert 0 == warned()
+
+    simulate(scenario, system)
