@@ -228,6 +228,9 @@ def test_commands_warn_of_a_table_of_calls_that_lacks_a_silent_node(monkeypatch,
             yield SimpleNamespace(kind="complete")
             await asyncio.Event().wait()
 
+        async def members(self):
+            return []
+
     async def call(function, _address, _timeout_s, output, arguments):
         await function(BusyNode([], []), output=output, **arguments)
 
