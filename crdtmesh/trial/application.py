@@ -8,7 +8,7 @@ from typing import Final
 from crdtmesh.examples.shops import Price, ShoppingList
 from crdtmesh.sdk import Context, GCounter, LWWRegister, ORSet, Refused, Retry, System, Text, action
 from crdtmesh.trial.cluster import NAMES, PRESENT
-from crdtmesh.trial.edits import edit_between, rebased
+from crdtmesh.trial.edits import edits_between, merged
 
 SYSTEM: Final = "trial"
 ACTORS: Final = "crdtmesh.trial.application:system"
@@ -35,7 +35,7 @@ class Note:
     def edit(self, ctx: Context[Text], before: str, after: str) -> str:
         """Applies a writer's edit from `before` to `after`, even if the note has changed since. Returns the note."""
         note = ctx.state
-        for edit in rebased(edit_between(before, after), edit_between(before, note.value)):
+        for edit in edits_between(note.value, merged(before, after, note.value)):
             note.delete(edit.start, edit.removed)
             note.insert(edit.start, edit.inserted)
         return note.value

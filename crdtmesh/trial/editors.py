@@ -23,6 +23,7 @@ DOCUMENT: Final = "notes/page"
 """The document that the web UI opens."""
 
 _AWAY: Final = 1013  # WebSocket close code "try again later"
+_UNSENDABLE: Final = (1005, 1006, 1015)  # RFC 6455 reserves them for connections that ended without a close code
 
 
 class Editors:
@@ -43,7 +44,8 @@ class Editors:
         try:
             async with ClientSession() as session, session.ws_connect(url, max_msg_size=READ_BYTES_MAX) as there:
                 reason = await _join(page, there)
-                await page.close(code=there.close_code or _AWAY, message=reason.encode())
+                code = _AWAY if there.close_code in _UNSENDABLE else there.close_code
+                await page.close(code=code or _AWAY, message=reason.encode())
         except (ClientError, ConnectionError):
             await page.close(code=_AWAY)
         return page

@@ -1,7 +1,8 @@
-"""Operational transformation for plain text: rebases a writer's edit onto a concurrent edit. No I/O."""
+"""A three-way merge of plain text, which keeps the edits of both writers. No I/O."""
 
 from __future__ import annotations
 
+from difflib import SequenceMatcher
 from typing import NamedTuple
 
 
@@ -12,37 +13,29 @@ class Edit(NamedTuple):
     removed: int
     inserted: str
 
-    def apply(self, text: str) -> str:
-        """Returns the text with this edit applied."""
-        return text[: self.start] + self.inserted + text[self.start + self.removed :]
+
+def edits_between(before: str, after: str) -> list[Edit]:
+    """Returns the changes from one text to another, the last first, so that applying one does not shift the next."""
+    # The comparison is quadratic, so it gets only the part between the first change and the last.
+    start = _common_length(before, after)
+    end = _common_length(before[start:][::-1], after[start:][::-1])
+    old, new = before[start : len(before) - end], after[start : len(after) - end]
+    steps = SequenceMatcher(None, old, new, autojunk=False).get_opcodes()
+    return [Edit(start + i, j - i, new[k:m]) for kind, i, j, k, m in reversed(steps) if kind != "equal"]
 
 
-def edit_between(before: str, after: str) -> Edit:
-    """The smallest single change from one text to another. Complexity: O(length)."""
-    start = 0
-    while start < min(len(before), len(after)) and before[start] == after[start]:
-        start += 1
-    end = 0
-    while end < min(len(before), len(after)) - start and before[-1 - end] == after[-1 - end]:
-        end += 1
-    return Edit(start, len(before) - start - end, after[start : len(after) - end])
+def _common_length(one: str, other: str) -> int:
+    shorter = min(len(one), len(other))
+    return next((index for index in range(shorter) if one[index] != other[index]), shorter)
 
 
-def rebased(edit: Edit, other: Edit) -> list[Edit]:
-    """Transforms `edit` so that it can be applied after `other`, a concurrent edit of the same text.
+def merged(base: str, mine: str, theirs: str) -> str:
+    """Returns `base` with the edits of both writers.
 
-    Text that `other` inserted is kept, even inside the range that `edit` removes. If both insert at the same position,
-    the text of `other` comes first.
-
-    Returns:
-        Up to two edits, the later position first, so that applying one does not shift the next.
+    An insertion is kept even inside a range that the other removes. At the same position, theirs comes first.
     """
-    end, other_end = edit.start + edit.removed, other.start + other.removed
-    shift = len(other.inserted) - other.removed
-    behind = max(0, end - max(edit.start, other_end))
-    changes = [Edit(end - behind + shift, behind, "")] if behind else []
-    if edit.start < other.start:
-        return [*changes, Edit(edit.start, min(end, other.start) - edit.start, edit.inserted)]
-    if edit.inserted:
-        changes.append(Edit(max(edit.start + shift, other.start + len(other.inserted)), 0, edit.inserted))
-    return changes
+    kept, inserted = [*base, ""], [""] * (len(base) + 1)
+    for edit in [*edits_between(base, theirs), *edits_between(base, mine)]:
+        inserted[edit.start] += edit.inserted
+        kept[edit.start : edit.start + edit.removed] = [""] * edit.removed
+    return "".join(map(str.__add__, inserted, kept))

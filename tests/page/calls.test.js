@@ -54,8 +54,15 @@ test("operators retry and drop durable work, and readers only see it", async (t)
 
   await ask(1_000);
   await page.getByRole("searchbox").fill("");
-  await page.getByText(/^The first 1,000 of 1,00\d/).waitFor();
+  await page.getByRole("group", { name: "Pages" }).getByText("Page 1").waitFor();
   assert.ok((await page.locator(".row").count()) < 100, "only what can be seen is in the document");
+  await button("Next").click();
+  await page.getByText("Page 2").waitFor();
+  const { calls: [last] } = await (await fetch(`http://${node.http}/mesh/v1/kept-calls?offset=1000`)).json();
+  await page.getByRole("searchbox").fill(last.id);
+  await page.getByRole("group", { name: "1 calls" }).waitFor();
+  await page.getByRole("searchbox").fill("");
+  await row(/later/).first().click();
   const told = await (await fetch(`http://${node.http}/mesh/v1/kept-calls`)).json();
   await page.route("**/kept-calls?*", (route) => route.fulfill({ json: { ...told, may_change: false } }));
   await button("Drop").waitFor({ state: "detached" });

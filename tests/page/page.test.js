@@ -83,14 +83,14 @@ test("a job at a partitioned node waits on the Work page, and runs once when the
   const invoices = (node) => page.getByRole("group", { name: `The invoices, as ${node} has them` });
   await page.getByRole("button", { name: "Disconnect south" }).click();
   await page.getByRole("button", { name: "Queue an invoice at south" }).click();
-  await invoices("south").getByText("1 job is waiting").waitFor();
+  await invoices("south").getByText("1 unfinished job").waitFor();
   await page.getByRole("link", { name: "Work", exact: true }).click();
   await page.getByRole("button", { name: /^trial\/billing issue/ }).waitFor();
 
   await page.getByRole("link", { name: "Mesh" }).click();
   await invoices("north").getByText("0 issued").waitFor();
   await page.getByRole("button", { name: "Heal everything" }).click();
-  await invoices("south").getByText("1 job is waiting").waitFor({ state: "detached" });
+  await invoices("south").getByText("1 unfinished job").waitFor({ state: "detached" });
   await invoices("north").getByText("1 issued").waitFor();
   await page.getByText("one mesh").waitFor();
   assert.deepEqual(page.faults, []);

@@ -29,7 +29,7 @@ try {
   await seat("south").getByRole("button").click();
   await seat("south").getByText("Not applied").waitFor();
   await page.getByRole("button", { name: "Queue an invoice at south" }).click();
-  await page.getByText("1 job is waiting").waitFor();
+  await page.getByText("1 unfinished job").waitFor();
   await page.evaluate(() => document.activeElement.blur());
   await page.mouse.move(0, 0);
   await page.screenshot({ path: process.argv[2] });

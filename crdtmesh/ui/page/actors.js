@@ -2,7 +2,7 @@
 
 import { html, useEffect, useState } from "./vendor/preact.js";
 import { argumentOf, Fields } from "./form.js";
-import { hueOf, nodeNames, speaker } from "./graph.js";
+import { hueOf, nodeNames, NoSpeaker, speaker } from "./graph.js";
 import { route, select, useDefault } from "./route.js";
 import { Rows } from "./rows.js";
 import { ask } from "./store.js";
@@ -122,6 +122,7 @@ export function Actors() {
   const [wanted, search] = useState("");
   const actors = actorsOf(looks);
   useDefault("actors", !name && actors[0] && { actor: idOf(actors[0]) });
+  if (!speaker()) return html`<${NoSpeaker} />`;
   if (!looks.length) return html`<p class="wait">Loading…</p>`;
   if (!actors.length) return html`<p class="wait">No node offers an actor. <code>crdtmesh up --actors MODULE:SYSTEM</code> starts a host.</p>`;
   const ratesOf = (actor) => Object.fromEntries(actor.actions.map((action) => [action, rateOf(looks, actor, action)]));

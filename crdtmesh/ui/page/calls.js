@@ -2,10 +2,10 @@
 
 import { html, useEffect, useRef, useState } from "./vendor/preact.js";
 import { useAnswer } from "./answer.js";
-import { nodeNames, speaker } from "./graph.js";
+import { NodeMenu, nodeNames, NoSpeaker, speaker } from "./graph.js";
 import { usePolling } from "./polling.js";
 import { route, select, useDefault } from "./route.js";
-import { Rows } from "./rows.js";
+import { Pager, Rows } from "./rows.js";
 import { ask, store } from "./store.js";
 import { Box, counted, payload, short, Value } from "./value.js";
 import { Counts, openJobs } from "./work.js";
@@ -69,6 +69,43 @@ async function* allCalls(node, filters) {
     yield* page.calls;
     token = page.next_page_token;
   } while (token);
+}
+
+/** Loads a page. A search goes on through later pages, until it has a page of matches or `isOutdated` returns true. */
+async function loadPage(path, text, isOutdated) {
+  const page = await ask(path);
+  const size = page.calls.length;
+  let found = page.calls.filter((call) => matches(call, text)).length;
+  while (page.next_page_token && text && found < size && !isOutdated()) {
+    const later = await ask(path.replace(/page_token=[^&]*/, `page_token=${enc(page.next_page_token)}`));
+    const calls = later.calls.filter((call) => matches(call, text));
+    page.calls.push(...calls);
+    page.next_page_token = later.next_page_token;
+    found += calls.length;
+  }
+  return { ...page, path };
+}
+
+/** The current page of the calls that match, and the functions that change it. */
+function usePage(node, filters, text) {
+  const list = `${listPath(node, filters)}\n${text}`;
+  const [visited, go] = useState({});
+  const tokens = visited.list === list ? visited.tokens : [""];
+  const path = listPath(node, { ...filters, page_token: tokens.at(-1) });
+  const query = `${path}\n${text}`;
+  const wanted = useRef();
+  wanted.current = query;
+  const [response, poll] = usePolling(() => loadPage(path, text, () => wanted.current !== query), query);
+  const isLoaded = response?.query === query;
+  return {
+    response,
+    poll,
+    isLoaded,
+    isCurrent: response?.path === path, // while a search runs, its matches among the loaded calls are shown
+    number: tokens.length,
+    back: tokens.length > 1 && (() => go({ list, tokens: tokens.slice(0, -1) })),
+    forward: isLoaded && response.next_page_token && (() => go({ list, tokens: [...tokens, response.next_page_token] })),
+  };
 }
 
 async function deadLetterIds(node, filters, text) {
@@ -142,44 +179,43 @@ function Filters({ filters, filter }) {
 }
 
 /** A trial asks every node, and the sides of a partition know different work. */
-function TrialNodes({ node, choose }) {
+function TrialNodes({ node }) {
   return html`<section class="card about" aria-label="Node">
     <p>To see a job wait, disconnect a node in the Mesh view and queue an invoice there.</p>
-    <label>Work known to<select value=${node} onChange=${(event) => choose(event.target.value)}>
-      ${nodeNames().map((name) => html`<option value=${name}>${name}</option>`)}</select></label></section>`;
+    <${NodeMenu} title="Work known to" node=${node} choose=${(name) => select("calls", { ...route().parameters, id: "", node: name })} /></section>`;
 }
 
 export function Calls() {
-  const [chosen, choose] = useState(route().parameters.node);
+  const chosen = route().parameters.node;
   const names = nodeNames();
   const hasJobs = (name) => store.nodes[name]?.is_reached && openJobs(store.nodes[name].status) > 0;
-  const node = names.includes(chosen) ? chosen : names.find(hasJobs) ?? speaker() ?? names[0];
-  if (!node) return html`<p class="wait">Loading…</p>`;
-  return html`${store.isTrial && html`<${TrialNodes} node=${node} choose=${choose} />`}<${Work} node=${node} />`;
+  const node = names.includes(chosen) ? chosen : names.find(hasJobs) ?? speaker();
+  if (!speaker()) return html`<${NoSpeaker} />`;
+  return html`${store.isTrial && html`<${TrialNodes} node=${node} />`}<${Work} node=${node} />`;
 }
 
 function Work({ node }) {
   const { id, ...parameters } = route().parameters;
   const filters = Object.fromEntries(Object.keys(NO_FILTER).map((field) => [field, parameters[field] ?? ""]));
-  const path = listPath(node, filters);
-  const [response, poll] = usePolling(() => ask(path), path);
   const [text, search] = useState("");
+  const page = usePage(node, filters, text);
+  const { response, poll, isCurrent } = page;
+  const own = store.isTrial ? { node } : {}; // another node may not know the selected call
   const last = useRef(); // the chosen call stays on the page when it leaves the list
-  const filter = (wanted) => select("calls", wanted);
-  const isCurrent = response?.query === path;
-  const { calls = [], count = 0, may_change: mayChange } = isCurrent ? response : {};
-  useDefault("calls", !id && calls[0] && { id: calls[0].id });
+  const filter = (wanted) => select("calls", { ...own, ...wanted });
+  const { calls = [], next_page_token: next, may_change: mayChange } = isCurrent ? response : {};
+  useDefault("calls", !id && calls[0] && { ...own, id: calls[0].id });
   const found = calls.filter((call) => matches(call, text));
   const shown = id ? calls.find((call) => call.id === id) : calls[0];
   // A URL may name a call beyond the rows that are shown. The search is costly, so it is repeated only after a change.
-  const mayBeBeyond = Boolean(id) && !shown && calls.length < count;
+  const mayBeBeyond = Boolean(id) && !shown && Boolean(next || page.back || text);
   const [changes, countChange] = useState(0);
   const searched = useAnswer(async () => mayBeBeyond && { call: await findCall(node, filters, id).catch(() => undefined) }, `${id} ${mayBeBeyond}`, [changes]);
   const listed = shown ?? (searched?.call?.id === id ? searched?.call : undefined);
   const chosen = (last.current = listed ?? (last.current?.id === id ? last.current : undefined));
   const isMissing = id && !chosen && isCurrent && (!mayBeBeyond || searched);
   const rows = found.map((call) => ({
-    key: call.id, name: titleOf(call), isChosen: call.id === chosen?.id, isBad: isDead(call), choose: () => select("calls", { ...filters, id: call.id }), value: () => brief(call),
+    key: call.id, name: titleOf(call), isChosen: call.id === chosen?.id, isBad: isDead(call), choose: () => filter({ ...filters, id: call.id }), value: () => brief(call),
   }));
   return html`<div class="work">
     <${Counts} status=${store.nodes[node]?.status} node=${node} mayChange=${response?.may_change} filter=${filter} />
@@ -190,8 +226,8 @@ function Work({ node }) {
         <${RetryAll} node=${node} filters=${filters} text=${text} isOffered=${mayChange && found.some(isDead)} poll=${poll} />
         ${response?.problem && html`<p class="bad small" role="alert">${response.problem}</p>`}
         ${response?.incomplete_nodes && html`<p class="quiet small">Timers of ${response.incomplete_nodes.join(", ")} may be missing.</p>`}
-        ${calls.length < count && html`<p class="quiet small">The first ${counted(calls.length)} of ${counted(count)}. Use the filters to see others.</p>`}
-        <${Rows} key=${path + text} rows=${rows} isStacked label=${`${found.length} calls`} empty=${isCurrent ? "Nothing matches." : "Loading…"} />
+        ${(page.back || next) && html`<${Pager} page=${page} />`}
+        <${Rows} key=${response?.path + text} rows=${rows} isStacked label=${`${found.length} calls`} empty=${page.isLoaded ? "Nothing matches." : "Loading…"} />
       </section>
       ${chosen && html`<${Call} key=${chosen.id} call=${chosen} isGone=${!listed} mayChange=${mayChange} node=${node} poll=${() => (countChange(changes + 1), poll())} />`}
       ${isMissing && html`<section class="card entry" aria-label="Not listed"><h2>Not listed</h2><p class="quiet">This call has finished, was dropped, or does not match the filters.</p></section>`}

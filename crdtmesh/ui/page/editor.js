@@ -4,7 +4,8 @@ import { html, useLayoutEffect, useRef, useState } from "./vendor/preact.js";
 import {
   createAbsolutePositionFromRelativePosition, createRelativePositionFromJSON, createRelativePositionFromTypeIndex, Doc, UndoManager, WebsocketProvider,
 } from "./vendor/yjs.js";
-import { editBetween, rebased } from "./edits.js";
+import { editsBetween, merged } from "./edits.js";
+import { guardUnsent } from "./route.js";
 import { store } from "./store.js";
 import { Card, Heal } from "./trial.js";
 
@@ -24,7 +25,12 @@ class Sheet {
       this.problem = event?.reason;
       this.draw();
     });
+    this.provider.on("sync", (isSynced) => (this.isUnsent &&= !isSynced));
     this.node = node;
+  }
+
+  isAway() {
+    return !this.provider.synced || store.trial.nodes[this.node] === "paused";
   }
 
   attach(box, draw) {
@@ -51,9 +57,9 @@ class Sheet {
   /** Takes over what was typed; while letters are put together by several keys, others may have written. */
   write() {
     if (this.isComposing) return;
-    const edit = editBetween(this.shown, this.box.value);
     const text = String(this.text);
-    const changes = text === this.shown ? [edit] : rebased(edit, editBetween(this.shown, text));
+    const changes = editsBetween(text, text === this.shown ? this.box.value : merged(this.shown, this.box.value, text));
+    this.isUnsent ||= changes.length > 0 && this.isAway();
     this.text.doc.transact(() => {
       for (const { start, removed, inserted } of changes) {
         this.text.delete(start, removed);
@@ -103,6 +109,7 @@ class Sheet {
 
 /** What was written at a node that is away stays here until it is back, also while another view is shown. */
 const sheets = new Map();
+guardUnsent(() => [...sheets.values()].some((sheet) => sheet.isUnsent && sheet.isAway()));
 
 function sheetOf(node) {
   if (!sheets.has(node)) sheets.set(node, new Sheet(node));

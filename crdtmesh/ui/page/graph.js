@@ -28,6 +28,17 @@ const ASLEEP = ["starting", "paused", "down"];
 /** The node that the page asks and changes: the first one that answers; undefined while none does. */
 export const speaker = () => nodeNames().find((name) => isAsked(name) && !ASLEEP.includes(store.trial?.nodes[name]));
 
+/** What a view shows while there is no `speaker`. */
+export function NoSpeaker() {
+  const isSilent = (name) => store.nodes[name]?.is_reached === false || ASLEEP.includes(store.trial?.nodes[name]);
+  if (!nodeNames().length || !nodeNames().every(isSilent)) return html`<p class="wait">Loading…</p>`;
+  return html`<p class="wait">No node answers.${store.trial && " Start one in the Mesh view."}</p>`;
+}
+
+/** A menu of the nodes that can be asked, for a view of one node's copy. */
+export const NodeMenu = ({ title, node, choose }) => html`<label>${title}<select value=${node} onChange=${(event) => choose(event.target.value)}>
+  ${nodeNames().map((name) => html`<option value=${name}>${name}</option>`)}</select></label>`;
+
 let known = { version: -1, names: [], labels: new Map() };
 
 /** All nodes that are known, also those that only others have heard of, and those that are out of reach. */

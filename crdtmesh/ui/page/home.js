@@ -7,10 +7,11 @@ import { store } from "./store.js";
 
 /** What stands in the way, each with the command that helps as code. */
 export function warnings() {
-  return nodeNames().filter((node) => node in store.nodes).map((node) => [node, store.nodes[node]]).flatMap(([node, { status, is_reached, heard }]) => [
-    ...(status?.warnings ?? []).map((text) => ({ node, text })),
-    ...(is_reached ? [] : [{ node, text: `does not answer${heard ? `; it was last heard ${ago(Date.now() - heard)} ago` : ""}` }]),
-  ]);
+  return nodeNames().filter((node) => node in store.nodes).flatMap((node) => {
+    const { status, is_reached: isReached, heard } = store.nodes[node];
+    const silence = `does not answer${heard ? `; it was last heard ${ago(Date.now() - heard)} ago` : ""}`;
+    return (isReached ? status?.warnings ?? [] : [silence]).map((text) => ({ node, text }));
+  });
 }
 
 let isOfTheirMaking = false;
@@ -24,7 +25,7 @@ export function areMade() {
 }
 
 /** A command in a warning, with what follows it as long as that is no prose. */
-const COMMAND = /(crdtmesh (?:(?:members|certs|keys|tokens) |calls (?=retry|drop))?[a-z]+(?: NAME| ID|(?: [^\s-]\S*)? --[a-z-]+)*)/;
+const COMMAND = /(crdtmesh (?:(?:members|certs|keys|tokens) |calls (?=retry|drop))?[a-z]+(?: NAME| ID|(?<=members remove) [^\s,;]+|(?: [^\s-]\S*)? --[a-z-]+)*)/;
 
 export function Warnings() {
   const found = warnings();

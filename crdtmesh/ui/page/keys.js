@@ -2,7 +2,7 @@
 
 import { html, useEffect, useState } from "./vendor/preact.js";
 import { usePolling } from "./polling.js";
-import { Rows } from "./rows.js";
+import { Pager, Rows } from "./rows.js";
 import { ask, nameOf, readableKey } from "./store.js";
 import { readable, short } from "./value.js";
 
@@ -67,12 +67,6 @@ function rowsOf(entries, isOpen) {
     if (folders.every(isOpen)) rows.push({ entry, name: key.slice(folders.at(-1)?.length) || key, depth: folders.length });
   }
   return rows;
-}
-
-function Pager({ page: { number, back, forward } }) {
-  const button = (label, go) => html`<button aria-disabled=${!go} onClick=${() => go && go()}>${label}</button>`;
-  return html`<div class="pager" role="group" aria-label="Pages">
-    ${button("Previous", back)}<span class="quiet small">Page ${number}</span>${button("Next", forward)}</div>`;
 }
 
 /** A page as a tree. `chosen` is the selected entry, whose value is newer than the page's. */

@@ -1,7 +1,8 @@
 // The text box of one node: sends what was typed to that node, and takes in what others write meanwhile.
 
-import { editBetween, merged, placeAfter } from "./edits.js";
+import { editsBetween, merged, placeAfter } from "./edits.js";
 import { html, useLayoutEffect, useRef } from "./vendor/preact.js";
+import { guardUnsent } from "./route.js";
 import { ask } from "./store.js";
 
 const RETRY_MS = 500;
@@ -29,10 +30,10 @@ class Writer {
   show(text) {
     const { box } = this;
     if (box.value === text) return;
-    const edit = editBetween(box.value, text);
+    const edits = editsBetween(box.value, text);
     const [from, to] = [box.selectionStart, box.selectionEnd];
     box.value = text;
-    if (document.activeElement === box) box.setSelectionRange(placeAfter(from, edit), placeAfter(to, edit));
+    if (document.activeElement === box) box.setSelectionRange(placeAfter(from, edits), placeAfter(to, edits));
   }
 
   /** Takes what the node has by now. */
@@ -83,6 +84,7 @@ class Writer {
 
 /** What was typed at a node that is away stays here until it is back, also while another view is shown. */
 const writers = new Map();
+guardUnsent(() => [...writers.values()].some(({ box, base }) => box.value !== base));
 
 function writerOf(node) {
   if (!writers.has(node)) writers.set(node, new Writer(node));

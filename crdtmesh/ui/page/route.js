@@ -32,6 +32,11 @@ export function useDefault(view, parameters) {
   });
 }
 
+/** Has the browser ask before it leaves the page while `hasUnsent` returns true. */
+export function guardUnsent(hasUnsent) {
+  addEventListener("beforeunload", (event) => hasUnsent() && event.preventDefault());
+}
+
 /** Scrolls to the selected record if the screen is so narrow that it is below its list. */
 export function revealRecord() {
   requestAnimationFrame(() => {

@@ -30,3 +30,10 @@ export function Rows({ rows, label, isStacked = false, empty = "Nothing here yet
     ${!rows.length && html`<p class="quiet empty">${empty}</p>`}
   </div>`;
 }
+
+/** `back` and `forward` are falsy at the ends. */
+export function Pager({ page: { number, back, forward } }) {
+  const button = (label, go) => html`<button aria-disabled=${!go} onClick=${() => go && go()}>${label}</button>`;
+  return html`<div class="pager" role="group" aria-label="Pages">
+    ${button("Previous", back)}<span class="quiet small">Page ${number}</span>${button("Next", forward)}</div>`;
+}

@@ -1,7 +1,7 @@
 // The trial's single seat, as one node offers it. Unlike the note, it changes only when a majority confirms.
 
 import { html } from "./vendor/preact.js";
-import { ask, changed, store } from "./store.js";
+import { ask, changed, faults, store } from "./store.js";
 
 const RETRY_MS = 1000;
 
@@ -9,7 +9,7 @@ const RETRY_MS = 1000;
 const requests = new Map();
 
 function show(node, request) {
-  requests.set(node, request);
+  requests.set(node, { ...request, faults: faults() });
   changed();
 }
 
@@ -29,7 +29,7 @@ async function send(node, action) {
       if (error.code === "handler_error") return show(node, { text: `Refused: ${error.message}.` });
       isUnknown ||= error.outcome !== "not_applied";
       if (!isUnknown) return show(node, { text: error.message.includes("no majority") ? "Not applied: no majority." : `Not applied: ${error.message}` });
-      show(node, { isPending: true, isUnknown, text: "Outcome unknown. Retrying with the same id…" });
+      show(node, { isPending: true, isUnknown, text: "Outcome unknown. Retrying with the same id, which settles it once the node has a majority again…" });
       await pause();
     }
   }
@@ -41,7 +41,8 @@ function lacksMajority(node) {
 }
 
 export function Seat({ node, holder, isUp }) {
-  const { isPending = false, isUnknown, text } = requests.get(node) ?? {};
+  const request = requests.get(node);
+  const { isPending = false, isUnknown, text } = request?.isPending || request?.faults === faults() ? request : {};
   const [action, label] = holder === node ? ["free", "Free"] : ["book", "Book"];
   const isOff = isPending || !isUp;
   // This node's copy may hold a write that no majority has confirmed.

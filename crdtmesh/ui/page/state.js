@@ -3,7 +3,7 @@
 import { html, useEffect, useRef, useState } from "./vendor/preact.js";
 import { useAnswer } from "./answer.js";
 import { Events } from "./events.js";
-import { hueOf, meshNames, nodeNames, speaker } from "./graph.js";
+import { hueOf, meshNames, NodeMenu, nodeNames, NoSpeaker, speaker } from "./graph.js";
 import { History } from "./history.js";
 import { Keys, usePage } from "./keys.js";
 import { route, select, useDefault } from "./route.js";
@@ -109,8 +109,9 @@ function Operations({ entry, node }) {
 
 export function State() {
   operationsOf(""); // they come while the entries do
-  const node = speaker();
-  if (!node) return html`<p class="wait">Loading…</p>`;
+  if (!speaker()) return html`<${NoSpeaker} />`;
+  const wanted = route().parameters.node;
+  const node = store.nodes[wanted]?.is_reached ? wanted : speaker();
   const systems = (store.nodes[node]?.status?.systems ?? []).map((each) => each.system);
   const current = route().parameters.system ?? store.systems[0] ?? systems.find((each) => !each.startsWith("_")) ?? systems[0];
   if (!current) return html`<p class="wait">Nothing here yet.</p>`;
@@ -125,14 +126,16 @@ function useEntry(node, { system, key, type }, listed) {
   const isWanted = (entry) => entry && entry.key === key && (!type || entry.type === type);
   const { selected } = store;
   const watched = selected?.system === system && selected.key === key ? selected.entries[node] : undefined;
+  const seen = useRef(new Set()).current;
   last.current = watched?.isWhole
-    ? [...watched.values()].find(isWanted) ?? { system, key, type: type ?? "", isGone: true }
+    ? [...watched.values()].find(isWanted) ?? { system, key, type: type ?? "", isGone: true, wasThere: seen.has(`${node}/${key}`) }
     : [last.current, ...listed].find(isWanted);
+  if (watched?.isWhole && !last.current.isGone) seen.add(`${node}/${key}`);
   return last.current;
 }
 
 function Entries({ node, systems, current }) {
-  const { key, type } = route().parameters;
+  const { key, type, node: wanted } = route().parameters;
   const page = usePage(node, current);
   const [first] = page.entries;
   useDefault("state", !key && first && parametersOf(first));
@@ -142,12 +145,13 @@ function Entries({ node, systems, current }) {
   const isOpaque = chosen?.type === OPAQUE && typeof chosen.value?.["@type"] === "string";
   return html`<div class="state">
     <section class="card keys" aria-label="Keys">
-      <label>System<select value=${current} onChange=${(event) => select("state", { system: event.target.value })}>${systems.map((each) => html`<option value=${each}>${each}</option>`)}</select></label>
-      <${Keys} page=${page} chosen=${chosen} choose=${(entry) => select("state", parametersOf(entry))} />
+      <label>System<select value=${current} onChange=${(event) => select("state", { system: event.target.value, node: wanted })}>${systems.map((each) => html`<option value=${each}>${each}</option>`)}</select></label>
+      ${nodeNames().length > 1 && html`<${NodeMenu} title="Copy of" node=${node} choose=${(name) => select("state", { ...route().parameters, node: name })} />`}
+      <${Keys} page=${page} chosen=${chosen} choose=${(entry) => select("state", { ...parametersOf(entry), node: wanted })} />
     </section>
     ${chosen && html`<section class="card entry" aria-label=${readableKey(chosen.key)}>
       <header><h2>${readableKey(chosen.key)}</h2><span class="pill">${isOpaque ? "single-writer state" : chosen.type}</span></header>
-      <${Box} class="whole">${chosen.isGone ? html`<span class="quiet">this entry no longer exists</span>` : html`<${Value} value=${readable(chosen.type, chosen.value)} />`}</${Box}>
+      <${Box} class="whole">${chosen.isGone ? html`<span class="quiet">${chosen.wasThere ? "this entry no longer exists" : `${node} does not have this entry`}</span>` : html`<${Value} value=${readable(chosen.type, chosen.value)} />`}</${Box}>
       <${isOpaque ? Events : Operations} key=${chosen.name} entry=${chosen} node=${node} />
       <${Sides} key=${chosen.name} entry=${chosen} />
       <${History} key=${chosen.name} isOpaque=${isOpaque} entry=${chosen} node=${node} />

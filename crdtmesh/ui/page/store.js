@@ -162,6 +162,9 @@ export function operationsOf(type) {
   return store.types[type] ?? null;
 }
 
+/** Changes whenever a fault of the trial cluster begins or ends. A refusal from before then no longer holds. */
+export const faults = () => stringify([store.trial.cuts, store.trial.nodes]);
+
 /** Presses a button of the trial cluster, whose answer shows at once. */
 export async function press(name, fields = {}) {
   store.trial = await ask(`trial/${name}`, fields);

@@ -24,11 +24,15 @@ export function Card({ name, children }) {
   const isUp = isUpAt(condition);
   const isCut = isAlone(name);
   const lag = unseenLag(name);
+  const standing = condition === "ready" && store.nodes[name]?.status?.standing?.name;
+  const isStale = standing && standing !== "current";
   // A button that is off keeps the focus: who uses the keyboard stays at this node.
   const act = (what, label, title, isOff = false) => html`<button onClick=${() => isOff || press(what, { node: name })} aria-disabled=${isOff}
     title=${title} aria-label=${`${label} ${name}`}>${label}</button>`;
   return html`<section class=${`card node-card ${hueOf(name)} ${condition}`} aria-label=${name}>
-    <header><h2>${name}</h2>${lag > 0 && html`<span class="quiet small">${lag.toLocaleString("en")} changes to catch up</span>`}<span class=${`pill ${condition === "down" ? "made" : condition}`}>${WORDS[condition] ?? condition}</span>
+    <header><h2>${name}</h2>${lag > 0 && html`<span class="quiet small">${lag.toLocaleString("en")} changes to catch up</span>`}${isStale
+      ? html`<span class="pill paused" title=${`Its standing is ${standing}`}>not current</span>`
+      : html`<span class=${`pill ${condition === "down" ? "made" : condition}`}>${WORDS[condition] ?? condition}</span>`}
       ${isCut && html`<span class="pill made">partitioned</span>`}</header>
     ${children}
     <footer>

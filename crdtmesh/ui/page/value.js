@@ -10,6 +10,9 @@ const isPlain = (value) => value === null || typeof value !== "object";
 
 export const counted = (number) => number.toLocaleString("en");
 
+/** A stored number with all of its digits. `toLocaleString` would round it. */
+const exact = (number) => String(number).replace(/^-?\d{4,}/, (whole) => BigInt(whole).toLocaleString("en"));
+
 /** A value on one line. */
 export function short(value) {
   if (typeof value === "string") return value;
@@ -23,7 +26,7 @@ export function short(value) {
  * marked by the class `mark`.
  */
 export function Value({ value, depth = 0, other, mark }) {
-  if (typeof value === "number" || typeof value === "bigint") return html`<span class="number">${value.toLocaleString("en")}</span>`;
+  if (typeof value === "number" || typeof value === "bigint") return html`<span class="number">${exact(value)}</span>`;
   if (typeof value === "string") return html`<span class=${value ? "text" : "quiet"}>${value || "empty text"}</span>`;
   if (isPlain(value)) return html`<span class="quiet">${short(value)}</span>`;
   if (Array.isArray(value)) {

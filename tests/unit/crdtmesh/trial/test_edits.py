@@ -1,5 +1,6 @@
 """Edits of a concurrently changed text land at the intended position, in Python and in the web UI."""
 
+import itertools
 import json
 import shutil
 import subprocess
@@ -9,17 +10,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from crdtmesh.trial.edits import edit_between, rebased
+from crdtmesh.trial.edits import edits_between, merged
 
 PAGE = Path(__file__).parents[4] / "crdtmesh" / "ui" / "page"
 TEXTS = st.text("ab ", max_size=8)
-
-
-def merged(base: str, mine: str, theirs: str) -> str:
-    text = theirs
-    for edit in rebased(edit_between(base, mine), edit_between(base, theirs)):
-        text = edit.apply(text)
-    return text
 
 
 CASES = [
@@ -29,6 +23,9 @@ CASES = [
     ("one two", "", "one and two", "and "),
     ("note", "note x", "note y", "note y x"),
     ("note", "no", "no", "no"),
+    ("one\ntwo\nthree", "A one\ntwo\nthree B", "C one\ntwo\nthree D", "C A one\ntwo\nthree D B"),
+    ("milk", "(milk)", "[milk]", "[(milk])"),
+    ("a 😀 b", "a 😁 b!", "> a 😀 b", "> a 😁 b!"),
 ]
 
 
@@ -40,7 +37,10 @@ def test_both_changes_of_a_text_are_kept(base: str, mine: str, theirs: str, expe
 @pytest.mark.slow
 @given(before=TEXTS, after=TEXTS)
 def test_a_change_leads_from_one_text_to_the_other(before: str, after: str) -> None:
-    assert after == edit_between(before, after).apply(before)
+    text = before
+    for start, removed, inserted in edits_between(before, after):
+        text = text[:start] + inserted + text[start + removed :]
+    assert after == text
     assert after == merged(before, after, before)
     assert after == merged(before, before, after)
 
@@ -48,7 +48,7 @@ def test_a_change_leads_from_one_text_to_the_other(before: str, after: str) -> N
 @pytest.mark.slow
 @given(base=TEXTS, mine=TEXTS, theirs=TEXTS)
 def test_what_others_inserted_is_never_removed(base: str, mine: str, theirs: str) -> None:
-    inserted = edit_between(base, theirs).inserted
+    inserted = "".join(edit.inserted for edit in edits_between(base, theirs))
 
     assert len(inserted) <= len(merged(base, mine, theirs))
     assert all(merged(base, mine, theirs).count(letter) >= inserted.count(letter) for letter in set(inserted))
@@ -58,10 +58,12 @@ def test_what_others_inserted_is_never_removed(base: str, mine: str, theirs: str
 def test_the_page_merges_as_the_nodes_do() -> None:
     if shutil.which("node") is None:
         pytest.skip("needs node")
+    pairs = [*map("".join, itertools.product("ab😀", repeat=3)), "", "a", "abab"]
+    cases = [*CASES, *[(before, after, before, after) for before in pairs for after in pairs]]
     script = (
         f"import {{ merged }} from {json.dumps((PAGE / 'edits.js').as_uri())};"
-        f"console.log(JSON.stringify({json.dumps(CASES)}.map(([base, mine, theirs]) => merged(base, mine, theirs))))"
+        f"console.log(JSON.stringify({json.dumps(cases)}.map(([base, mine, theirs]) => merged(base, mine, theirs))))"
     )
     ran = subprocess.run(["node", "--input-type=module", "-e", script], capture_output=True, text=True, check=True)
 
-    assert [expected for *_, expected in CASES] == json.loads(ran.stdout)
+    assert [expected for *_, expected in cases] == json.loads(ran.stdout)
