@@ -254,8 +254,7 @@ turn.failed
   > Fix the handler.
 
 turn.retried_call
-    A retried handler made a nested write with another argument, which ran. Or its write was skipped, because an earlier
-    attempt had made it with the same argument, or with one that differs only in a clock reading.
+    A retried handler made a nested write with another argument, which ran, or with the same one, which was skipped.
   > If that is not intended, name the call with `operation_id=`, or declare `Retry(repeat_calls=True)`.
 
 turn.stray_operations

@@ -13,7 +13,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"google.golang.org/protobuf/proto"
 )
@@ -154,7 +153,7 @@ func (t *Turn) nextID(next *call, argument any, name string) callID {
 			made.basis = t.basis(argument, next)
 		}
 		step := strings.TrimPrefix(prefix, t.OperationID()+separator) + separator + position
-		return t.inheriting(made, step, argument, next)
+		return t.inheriting(made, step)
 	}
 	made.slot = digest(family, position)[:slotChars]
 	if name != "" {
@@ -168,21 +167,18 @@ func (t *Turn) nextID(next *call, argument any, name string) callID {
 		made.strictness = "1"
 	}
 	if len(t.ignored.dropped) == 0 { // without a field, two different requests could look alike
-		made.likeness = t.likeness(family, position, argument, next)
+		made.likeness = t.likeness(family, argument, next)
 	}
 	return made
 }
 
-// likeness returns the hash that a task's call shares with its other forms. Calls without a clock reading are counted.
-func (t *Turn) likeness(family, position string, argument any, next *call) string {
-	reduced, hasClock := reducedArgument(argument, next, t.began, time.Now())
+// likeness returns the hash that a task's call shares with its other forms. Calls that are alike are counted.
+func (t *Turn) likeness(family string, argument any, next *call) string {
+	reduced := reducedArgument(argument, next)
 	if reduced == "" {
 		return ""
 	}
 	alike := digest(family, "like", reduced)
-	if hasClock {
-		return alike[:likenessChars] + position
-	}
 	return digest(alike, t.countCall(alike))[:likenessChars]
 }
 
@@ -204,7 +200,7 @@ func (t *Turn) basis(argument any, next *call) string {
 }
 
 // inheriting adds the hashes that a call derives from the nested call that its turn serves, if there is one.
-func (t *Turn) inheriting(made callID, step string, argument any, next *call) callID {
+func (t *Turn) inheriting(made callID, step string) callID {
 	origin, isNested := t.served()
 	if !isNested {
 		return made
@@ -220,15 +216,8 @@ func (t *Turn) inheriting(made callID, step string, argument any, next *call) ca
 		return made
 	}
 	made.slot = digest(origin.slot, step)[:slotChars]
-	if len(origin.likeness) < likenessChars {
-		return made
-	}
-	alike := digest(origin.likeness[:likenessChars], step)[:likenessChars]
-	if position := origin.likeness[likenessChars:]; position == "" {
-		made.likeness = alike
-	} else if masked := maskedArgument(argument, next); masked != "" {
-		// The time may be all that the task sends, while this turn chooses another row for each call.
-		made.likeness = digest(alike, masked)[:likenessChars] + position
+	if origin.likeness != "" {
+		made.likeness = digest(origin.likeness, step)[:likenessChars]
 	}
 	return made
 }

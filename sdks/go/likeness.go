@@ -13,40 +13,25 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
-	"time"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-const (
-	clockMask = "\x00clock"
-	classKey  = "\x00class"
-	// clockRounding allows for a program that rounds its reading to whole seconds.
-	clockRounding = time.Second
-)
+const classKey = "\x00class"
 
-var (
-	timeText = regexp.MustCompile(`^\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)?$`)
-	// varyingText matches dates, times of day, UUIDs, and the Unix times from 2001 to 2096 in any unit.
-	varyingText = regexp.MustCompile(`\d{4}-\d\d-\d\d|\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[+-]\d\d:\d\d)?` +
-		`|[0-9a-fA-F]{8}(-?[0-9a-fA-F]{4}){3}-?[0-9a-fA-F]{12}|\b[1-3]\d{9}(\d{3}){0,3}(\.\d+)?\b`)
-)
+// varyingText matches dates, times of day, UUIDs, and the Unix times from 2001 to 2096 in any unit.
+var varyingText = regexp.MustCompile(`\d{4}-\d\d-\d\d|\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[+-]\d\d:\d\d)?` +
+	`|[0-9a-fA-F]{8}(-?[0-9a-fA-F]{4}){3}-?[0-9a-fA-F]{12}|\b[1-3]\d{9}(\d{3}){0,3}(\.\d+)?\b`)
 
 // reducer reduces one argument.
 type reducer struct {
-	first, last  time.Time // a time between these is a clock reading; zero for none
-	namesClasses bool
-
-	hasClock, isIrreducible bool
+	namesClasses, isIrreducible bool
 }
 
-// reducedArgument returns an argument without its zero fields and the clock readings between two times. The text is
-// empty if the argument has no likeness.
-func reducedArgument(argument any, next *call, began, now time.Time) (text string, hasClock bool) {
-	r := reducer{first: began.Add(-clockRounding), last: now.Add(clockRounding), namesClasses: true}
-	text = r.text(argument, next)
-	return text, r.hasClock
+// reducedArgument returns an argument without its zero fields, or "" if the argument has no likeness.
+func reducedArgument(argument any, next *call) string {
+	return (&reducer{namesClasses: true}).text(argument, next)
 }
 
 // maskedArgument is like reducedArgument, but also leaves out the names of types, and masks all times and UUIDs.
@@ -75,8 +60,6 @@ func (r *reducer) plain(decoded any, source reflect.Value) any {
 		source = reflect.Value{}
 	}
 	switch decoded := decoded.(type) {
-	case string:
-		return r.string(decoded)
 	case json.Number:
 		return r.number(string(decoded))
 	case []any:
@@ -101,32 +84,10 @@ func (r *reducer) plain(decoded any, source reflect.Value) any {
 	return decoded
 }
 
-func (r *reducer) string(text string) string {
-	if r.last.IsZero() || !timeText.MatchString(text) {
-		return text
-	}
-	iso := text[:10] + "T" + text[11:]
-	// Without a zone, it is either local time or UTC.
-	for _, zone := range []*time.Location{time.UTC, time.Local} {
-		moment, err := time.Parse(time.RFC3339, iso)
-		if err != nil {
-			moment, err = time.ParseInLocation("2006-01-02T15:04:05", iso, zone)
-		}
-		if err == nil && !moment.Before(r.first) && !moment.After(r.last) {
-			r.hasClock = true
-			return clockMask
-		}
-	}
-	return text
-}
-
 // number writes a whole number as an integer, and any other as Python does.
 func (r *reducer) number(text string) any {
 	number, _ := strconv.ParseFloat(text, 64)
 	switch {
-	case r.isReading(number):
-		r.hasClock = true
-		return clockMask
 	case math.IsNaN(number) || math.IsInf(number, 0):
 		r.isIrreducible = true
 		return nil
@@ -139,19 +100,6 @@ func (r *reducer) number(text string) any {
 		return json.Number(strconv.FormatFloat(number, 'e', -1, 64))
 	}
 	return json.Number(strconv.FormatFloat(number, 'f', -1, 64))
-}
-
-func (r *reducer) isReading(number float64) bool {
-	if r.last.IsZero() {
-		return false
-	}
-	first, last := float64(r.first.UnixMicro())/1e6, float64(r.last.UnixMicro())/1e6
-	for _, unit := range [...]float64{1, 1e3, 1e6, 1e9} {
-		if first*unit <= number && number <= last*unit {
-			return true
-		}
-	}
-	return false
 }
 
 // message reduces a protobuf message to the fields that are set, by their numbers.
@@ -188,11 +136,9 @@ func (r *reducer) field(value protoreflect.Value) any {
 			entries[key.String()] = r.field(item)
 		}
 		return entries
-	case string:
-		return r.string(value)
 	case []byte:
 		return fmt.Sprintf("\x00%x", value)
-	case bool:
+	case string, bool:
 		return value
 	case float32:
 		return r.number(fmt.Sprint(float64(value)))

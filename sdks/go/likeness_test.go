@@ -25,11 +25,9 @@ func TestArgumentsAreReducedAsInThePythonSDK(t *testing.T) {
 		Argument        json.RawMessage
 		Class, Message  string
 		Reduced, Masked string
-		HasClock        bool `json:"has_clock"`
 	}
 	text, _ := os.ReadFile("../conformance/likeness.json")
 	expectEqual(t, nil, json.Unmarshal(text, &vectors))
-	began := time.Unix(1_800_000_000, 0)
 	for _, vector := range vectors {
 		var argument any = vector.Argument
 		if vector.Class != "" {
@@ -45,9 +43,7 @@ func TestArgumentsAreReducedAsInThePythonSDK(t *testing.T) {
 		}
 		var next call
 		next.typeURL, next.payload, _ = encodePayload(argument)
-		reduced, hasClock := reducedArgument(argument, &next, began, began.Add(5*time.Second))
-		expectEqual(t, vector.Reduced, reduced)
-		expectEqual(t, vector.HasClock, hasClock)
+		expectEqual(t, vector.Reduced, reducedArgument(argument, &next))
 		expectEqual(t, vector.Masked, maskedArgument(argument, &next))
 	}
 }
@@ -64,15 +60,19 @@ func sentHashes[S State](t *testing.T, actor *TestActor[S], metadata map[string]
 	return likeness, basis
 }
 
-func TestAttemptsOfAJobShareTheLikenessOfACallWithATimestamp(t *testing.T) {
+func TestAttemptsOfAJobShareTheLikenessOfACallOnlyInAnotherForm(t *testing.T) {
+	var argument any
 	till := NewTestActor("shop", NewActor("till", Stateless).Handle("do", func(ctx context.Context, _ *None) error {
-		return TurnOf(ctx).Call(ctx, TurnOf(ctx).Actor("stock"), "take", time.Now(), nil)
+		return TurnOf(ctx).Call(ctx, TurnOf(ctx).Actor("stock"), "take", argument, nil)
 	}))
-	job := map[string]string{operationMetadata: "job", scopeMetadata: "job"}
-	first, _ := sentHashes(t, till, job)
-	second, _ := sentHashes(t, till, job)
-	expectEqual(t, first, second)
-	expectEqual(t, "1", first[likenessChars:])
+	likenessOf := func(sent any) string {
+		argument = sent
+		likeness, _ := sentHashes(t, till, map[string]string{operationMetadata: "job", scopeMetadata: "job"})
+		return likeness
+	}
+	now := time.Now()
+	expectEqual(t, likenessOf(3), likenessOf(json.RawMessage("3.0")))
+	expectEqual(t, false, likenessOf(now) == likenessOf(now.Add(time.Millisecond)))
 }
 
 func TestBasisOfAStatefulCallHasTheStateAtTheStartOfItsTurn(t *testing.T) {

@@ -1,9 +1,7 @@
 """A retry that makes its request in another form writes once. One that means another request is not skipped."""
 
 import asyncio
-import time
 from dataclasses import field, make_dataclass
-from datetime import UTC, datetime
 
 import pytest
 
@@ -23,9 +21,6 @@ def bill(job):
 
 
 FORMS = {
-    "time": lambda job: {"cents": 500, "at": job.ctx.now},
-    "text": lambda job: {"cents": 500, "at": datetime.now(UTC).isoformat()},
-    "milliseconds": lambda job: {"cents": 500, "at": int(time.time() * 1_000)},
     "added fields": bill,
     "number": lambda job: {"cents": 500.0 if job.runs == 1 else 500},
 }
@@ -64,7 +59,7 @@ def with_clerk():
 
 
 @pytest.mark.parametrize(("start", "target"), [("submit", "tally"), ("send", "account"), ("publish", "clerk")])
-async def test_match_by_a_clock_reading_is_logged(start, target, caplog):
+async def test_each_kind_of_task_recognizes_its_request(start, target):
     system = with_clerk()
 
     @system.actor("front")
@@ -72,7 +67,7 @@ async def test_match_by_a_clock_reading_is_logged(start, target, caplog):
         @listens("orders")
         @action(retry=Retry(attempts=2, backoff=30, repeat_calls=False))
         async def run(self, ctx: Context) -> None:
-            await ctx.actor("shop", target).book({"at": ctx.now})
+            await ctx.actor("shop", target).book(3.0 if ctx.attempt == 1 else 3)
             if ctx.attempt == 1:
                 raise ConnectionError
 
@@ -84,8 +79,6 @@ async def test_match_by_a_clock_reading_is_logged(start, target, caplog):
         await kit.advance("2m")
 
         assert 1 == len(await kit.invoke("shop", "account", "items"))
-    [fields] = [record.fields for record in caplog.records if record.msg == "turn.retried_call"]
-    assert "clock reading" in fields["why"]
 
 
 def release(*, has_tip, fails):

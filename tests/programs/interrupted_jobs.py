@@ -71,7 +71,7 @@ def _system(programs, jobs):
         async def book(self, ctx: Context, item) -> None:
             template, _, name = ctx.ref.name.partition(" ")
             if template == "picker":  # it chooses the row itself
-                item = {**item, "row": jobs[name].saved}
+                item = {**item, "row": item.get("of", range(6))[jobs[name].saved]}
             await ctx.actor("shop", f"account {name}", parent="account").book(item)
 
     @system.actor("front")

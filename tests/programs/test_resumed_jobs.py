@@ -3,6 +3,7 @@
 Each must pass on the previous release too (`python -m tests.previous --ordinary`), so use only that release's API.
 """
 
+import asyncio
 import time
 import uuid
 from dataclasses import dataclass
@@ -11,8 +12,8 @@ from datetime import timedelta
 import pytest
 from pydantic import BaseModel, SecretStr, field_serializer
 
-from crdtmesh.sdk import Context, Retry, System, action
-from crdtmesh.testing import ActorTestKit
+from crdtmesh.sdk import Context, Retry, RetryAfter, System, action
+from crdtmesh.testing import ActorTestKit, simulated
 from tests.programs.interrupted_jobs import FAULTS, Program, bookings, each_row
 
 pytestmark = pytest.mark.slow
@@ -91,9 +92,12 @@ PROGRAMS = {
     "rows with UUIDs": resumed(plain, UUIDS, rows=UUIDS),
     "rows with their own times": resumed(plain, TIMES, at=1, rows=TIMES),
     "rows get a timestamp": resumed(stamped, ROWS, "row", at=1),
-    "equal rows get a timestamp": resumed(stamped, [500] * 6, "row", rows=[500] * 6),
+    "equal rows get a timestamp": resumed(stamped, [500] * 6, "row", at=1, rows=[500] * 6),
     "behind a stateless actor": resumed(plain, ROWS, through="clerk"),
     "a stateless actor picks the row": resumed(lambda job, _: {"at": job.ctx.now}, ROWS, "row", 1, through="picker"),
+    "it picks rows with UUIDs": resumed(
+        lambda job, _: {"at": job.ctx.now, "of": UUIDS}, UUIDS, "row", 1, through="picker"
+    ),
     "another order": Program(each_row(plain, lambda run: ROWS if run == 1 else ROWS[::-1]), [0, 1, 2, 5, 4, 3]),
     "a row arrives": Program(each_row(plain, lambda run: [-1] * (run - 1) + ROWS), [0, 1, 2, -1, 3, 4, 5]),
     "a fetched value": once(lambda run: {"rate": run + 0.5}, [1.5, 2.5], "rate"),
@@ -112,6 +116,33 @@ PROGRAMS = {
 @pytest.mark.parametrize("fault", FAULTS)
 def test_interrupted_jobs_finish_with_the_right_bookings(fault):
     assert {name: program.expected for name, program in PROGRAMS.items()} == bookings(PROGRAMS, fault)
+
+
+def test_each_poll_of_a_job_is_applied_with_its_own_time():
+    system = System("shop")
+
+    @system.actor("gate", state=dict)
+    class Gate:
+        @action
+        def try_pass(self, ctx: Context, now: float) -> int:
+            """Returns the number of polls once 25 seconds have passed since the first, and until then 0."""
+            ctx.state["polls"] = ctx.state.get("polls", 0) + 1
+            return ctx.state["polls"] if now >= ctx.state.setdefault("opens", now + 25) else 0
+
+    @system.actor("front")
+    class Front:
+        @action
+        async def run(self, ctx: Context) -> int:
+            if polls := await ctx.actor("shop", "gate").try_pass(ctx.now.timestamp()):
+                return polls
+            raise RetryAfter(10)
+
+    @simulated(system, seeds=[1], count=1)
+    async def run(cluster):
+        job = await cluster.client().submit("shop", "front", "run")
+        assert 4 == await asyncio.wait_for(job.result(), 120)
+
+    run()
 
 
 def cart_system(make):

@@ -13,14 +13,14 @@ from tests.sdks.toolchains import SDKS
 
 FILE: Final = SDKS / "conformance" / "likeness.json"
 
-_BEGAN_S: Final = 1_800_000_000
+_TIME_S: Final = 1_800_000_000
 
 _PLAIN: Final = [
     None,
     {"item": "<thé> 😀\n", "9": [True, None, {}], "10": []},
     [3.0, 3, -0.0, 2.5, 1e-4, -1.5e-5, 1e-7, 1e-300, 1e23, 2**53 + 1],
-    [_BEGAN_S - 1, _BEGAN_S + 5.5, _BEGAN_S * 10**3, _BEGAN_S * 10**6, _BEGAN_S * 10**9 + 1],
-    [_BEGAN_S - 2, _BEGAN_S + 7, 10**10, {str(_BEGAN_S): 1}],
+    [_TIME_S - 1, _TIME_S + 5.5, _TIME_S * 10**3, _TIME_S * 10**6, _TIME_S * 10**9 + 1],
+    [_TIME_S - 2, _TIME_S + 7, 10**10, {str(_TIME_S): 1}],
     ["2027-01-15T08:00:00Z", "2027-01-15 09:00:05.25+01:00", "2027-01-15T08:00:01.123456"],
     ["2027-01-15T08:00:07Z", "2027-01-15", "2027-13-15T08:00:00Z", "at 2027-01-15T08:00:00Z"],
     ["order-0f8fad5b-d9cb-469f-a165-70867728950e", "0F8FAD5BD9CB469FA16570867728950E", "0f8fad5b"],
@@ -28,7 +28,7 @@ _PLAIN: Final = [
 _MESSAGES: Final = [
     (timestamp_pb2.Timestamp, "2027-01-15T08:00:00.5Z"),
     (timestamp_pb2.Timestamp, "2020-01-01T00:00:00.5Z"),
-    (struct_pb2.Struct, {"at": _BEGAN_S, "items": ["tea", 3, 2.5, False, None]}),
+    (struct_pb2.Struct, {"at": _TIME_S, "items": ["tea", 3, 2.5, False, None]}),
     (descriptor_pb2.UninterpretedOption, {"stringValue": "AP8=", "negativeIntValue": "-1", "doubleValue": 0}),
 ]
 
@@ -40,8 +40,7 @@ class Bill:
 
 
 def _vector(description: dict[str, Any], argument: Any) -> dict[str, Any]:
-    reduced = likeness.reduce(argument, [(_BEGAN_S, _BEGAN_S + 5)])
-    return {**description, "reduced": reduced.text, "has_clock": reduced.has_clock, "masked": likeness.masked(argument)}
+    return {**description, "reduced": likeness.reduce(argument).text, "masked": likeness.masked(argument)}
 
 
 def text() -> str:

@@ -65,7 +65,6 @@ def text() -> str:
         _vector({}, _RETRIED_CALLS),
         _vector({"crdtmesh.scope": "s", "crdtmesh.strict": "1"}),
         _vector({"crdtmesh.nested": "order-7,,0,0,1,0,0,,0123456789abcdef,01234567,"}),
-        _vector({"crdtmesh.nested": "order-7,,0,0,1,0,0,,0123456789abcdef2,01234567,"}),
         _vector({"crdtmesh.nested": "order-7,,3,0,1,0,1,d470b7f6,,01234567,"}),
         _vector({"crdtmesh.nested": "order-7,,0,1,0,0,0,,,,0123456789abcdef"}),
     ]

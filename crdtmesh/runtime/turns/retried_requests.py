@@ -20,7 +20,6 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state import operation_ids
 from crdtmesh.replication.state.entry import EntryView
 from crdtmesh.replication.state.operation_ids import CallHashes, ids_key
-from crdtmesh.runtime.events import MatchedByClock
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.records import Turn
 from crdtmesh.runtime.turns.pending_routes import FORCE_ADVICE
@@ -46,22 +45,13 @@ def hashes_to_store(kernel: Kernel, turn: Turn) -> CallHashes | None:
 
 
 def adopt_earlier_id(kernel: Kernel, turn: Turn, key: EntryKey) -> bool:
-    """Gives a call with a new id the id under which it was made in another form. Returns False if there is none.
-
-    A call with a clock reading is compared only with its work's sole write at the actor. After several writes it may
-    continue a series, such as samples, or redo what a later write has undone.
-    """
+    """Gives a call with a new id the id under which it was made in another form. Returns False if there is none."""
     nested = turn.nested
     if nested is None or not nested.likeness or turn.work.is_forced:
         return False
-    ids = kernel.replica.read(ids_key(key))
-    earlier_id = operation_ids.id_with_likeness(ids, nested.likeness)
+    earlier_id = operation_ids.id_with_likeness(kernel.replica.read(ids_key(key)), nested.likeness)
     if earlier_id in ("", turn.operation_id):
         return False
-    if nested.has_clock:
-        if operation_ids.held_ids(ids, turn.work.owner) != {earlier_id}:
-            return False
-        kernel.emit(MatchedByClock(None if turn.extra is None else turn.extra.caller, turn.actor, turn.action))
     turn.operation_id = earlier_id
     return True
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from datetime import UTC, datetime
 from typing import Any, Final, NamedTuple
 
@@ -43,7 +42,7 @@ class Timeline:
 
 
 class NestedWrite(NamedTuple):
-    """A nested call without a name that has changed a state. `argument` is reduced as for its likeness."""
+    """A nested call without a name that has changed a state. `argument` is reduced, and has no times."""
 
     called: str
     argument: str
@@ -62,7 +61,6 @@ class ReplicaKit(ActorTestKit):
         super().__init__(system, node_name=name)
         self.skew_ms = 0
         self.nested_writes: list[NestedWrite] = []
-        self._began_s = time.time()
         self._timeline = timeline
         self._states = self.states = ReplicatedStates(table, replica_id, self.wall_ms)
 
@@ -96,8 +94,8 @@ class ReplicaKit(ActorTestKit):
         super()._apply(turn, actor, mutations)
         call = self._calls.get(turn)
         if mutations and call is not None and call.caller is not None and OPERATION_METADATA not in call.metadata:
-            reduced = likeness.reduce(payloads.decode(*call.argument), [(self._began_s, time.time())])
-            self.nested_writes.append(NestedWrite(f"{call.action} of {actor}", reduced.text))
+            reduced = likeness.without_times(payloads.decode(*call.argument))
+            self.nested_writes.append(NestedWrite(f"{call.action} of {actor}", reduced))
 
     def _effect(self, request: protocol_pb2.InvocationRequest, cause: object) -> None:
         argument = payloads.decode(request.value.type_url, request.value.value)

@@ -37,7 +37,6 @@ interface Hashes {
 
 /** How an attempt began. */
 export interface AttemptStart {
-  atMs: number
   /** The JSON of the turn's opaque state, which is empty if none is stored; `undefined` for any other kind of state. */
   state?: (() => Uint8Array) | undefined
 }
@@ -73,7 +72,7 @@ export class CallIds {
     repeatsCalls: boolean,
     private readonly aliases: Strings,
     dropped: string[] = [],
-    private readonly start: AttemptStart = { atMs: Date.now() },
+    start: AttemptStart = {},
   ) {
     const { system, name, parent } = this.#stored(self)
     // Without an operation id no later attempt can be recognized, so the ids are random.
@@ -137,25 +136,24 @@ export class CallIds {
     if (this.#scope === undefined) {
       const text = this.#state && !callName && masked(argument)
       if (text) hashes.basis = this.#state + digest(text).slice(0, SLOT_CHARS)
-      if (this.#origin) inherit(hashes, this.#origin, [...prefix.slice(1), position], argument, callName)
+      if (this.#origin) inherit(hashes, this.#origin, [...prefix.slice(1), position], callName)
       if (!callName) return this.#metadata(byPosition, '', 0, hashes)
     } else {
       hashes.slot = digest(family, position).slice(0, SLOT_CHARS)
       hashes.strictness = Number(this.#isStrict && !callName)
       // Without a field, two different requests could look alike.
-      if (!callName && !this.#dropped) hashes.likeness = this.#likeness(family, position, argument)
+      if (!callName && !this.#dropped) hashes.likeness = this.#likeness(family, argument)
     }
     const same = callName ? digest(family, 'name', callName) : digest(family, fingerprint(argument))
     const id = family.slice(0, FAMILY_CHARS) + digest(same, this.#count(same)).slice(FAMILY_CHARS)
     return this.#metadata(id, byPosition, this.#isRetry && !callName ? position : 0, hashes)
   }
 
-  /** Returns the hash that a task's call shares with its other forms. Calls without a clock reading are counted. */
-  #likeness(family: string, position: number, argument: Payload): string {
-    const { text, hasClock } = reduced(argument, this.start.atMs, Date.now())
+  /** Returns the hash that a task's call shares with its other forms. Calls that are alike are counted. */
+  #likeness(family: string, argument: Payload): string {
+    const text = reduced(argument)
     if (!text) return ''
     const alike = digest(family, 'like', text)
-    if (hasClock) return alike.slice(0, LIKENESS_CHARS) + position
     return digest(alike, this.#count(alike)).slice(0, LIKENESS_CHARS)
   }
 
@@ -188,17 +186,12 @@ function parseHashes([strictness, dropped = '', likeness = '', slot = '', basis 
 }
 
 /** Adds the hashes that a call derives from the nested call that its turn serves. */
-function inherit(hashes: Hashes, origin: Hashes, step: (string | number)[], argument: Payload, callName: string): void {
+function inherit(hashes: Hashes, origin: Hashes, step: (string | number)[], callName: string): void {
   hashes.dropped = origin.dropped
   hashes.strictness = origin.strictness ? 2 : 0
   if (!callName) hashes.basis ||= origin.basis
   hashes.slot = origin.slot && digest(origin.slot, ...step).slice(0, SLOT_CHARS)
-  if (!origin.likeness) return
-  const alike = digest(origin.likeness.slice(0, LIKENESS_CHARS), ...step).slice(0, LIKENESS_CHARS)
-  const position = origin.likeness.slice(LIKENESS_CHARS)
-  // The time may be all that the task sends, while this turn chooses another row for each call.
-  const text = position && masked(argument)
-  hashes.likeness = position ? text && digest(alike, text).slice(0, LIKENESS_CHARS) + position : alike
+  hashes.likeness = origin.likeness && digest(origin.likeness, ...step).slice(0, LIKENESS_CHARS)
 }
 
 function sha256(data: string | Uint8Array): string {

@@ -182,7 +182,7 @@ export class Turn {
 
   /** For the host: records the start of the handler, from which its nested calls derive their hashes. */
   begin(state: AttemptStart['state']): void {
-    this.host?.began({ atMs: Date.now(), state })
+    this.host?.began({ state })
   }
 
   /** For the host: aborts `signal`. */

@@ -12,7 +12,7 @@ test('arguments are reduced as in the Python SDK', () => {
   const vectors = fromText(readFileSync(new URL('../../conformance/likeness.json', import.meta.url), 'utf8'))
   for (const vector of vectors.filter((each) => !each.class && !each.message)) {
     const argument = encodePayload(vector.argument)
-    assert.deepEqual(reduced(argument, 1.8e12, 1.8e12 + 5_000), { text: vector.reduced, hasClock: vector.has_clock })
+    assert.equal(reduced(argument), vector.reduced)
     assert.equal(masked(argument), vector.masked)
   }
 })
@@ -27,15 +27,15 @@ function describing(hosted) {
   return [till, (options) => till.call('sell', undefined, options).then(() => sent)]
 }
 
-test('attempts of a job share the likeness of a call with a timestamp', async () => {
+test('calls with different timestamps have different likenesses', async () => {
   let earlierMs = 0
   const sell = (_, __, turn) => turn.call('stock', 'take', { at: Date.now() - earlierMs++ * 500 })
   const [, attempt] = describing(actor('till', Stateless, { sell }))
   const job = { operationId: 'job', metadata: { 'crdtmesh.scope': 'job' } }
   const [first, second] = [await attempt(job), await attempt(job)]
   assert.notEqual(first[0], second[0])
-  assert.equal(first[8], second[8])
-  assert.equal(first[8].slice(16), '1')
+  assert.notEqual(first[8], second[8])
+  assert.equal(first[8].length, 16)
 })
 
 test('the basis of a stateful call has the state at the start of its turn', async () => {

@@ -13,7 +13,6 @@ from pydantic import BaseModel, SecretStr, create_model
 from crdtmesh.sdk.host import likeness
 
 NOW_S = 1_800_000_000
-SPANS = [(NOW_S, NOW_S + 5)]
 NOW = datetime.fromtimestamp(NOW_S, UTC)
 
 
@@ -46,14 +45,13 @@ def struct(**values):
         (bill(), bill(("tip", float, 0), tip=0.0)),
         (bill(), bill(("options", Options, field(default_factory=Options)))),
         (bill(), model(notes=(list, []), currency=(str, "EUR"))),
-        (NOW, "2027-01-15T09:00:05.9+01:00"),
-        (NOW.replace(tzinfo=None), NOW_S - 1),
-        (Timestamp(seconds=NOW_S), (NOW_S + 6) * 10**9),
-        (struct(at=NOW_S * 1_000, item="tea"), struct(item="tea", at=NOW_S + 0.5)),
+        (NOW, NOW.isoformat()),
+        (Timestamp(seconds=NOW_S), NOW_S * 10**9),
+        (struct(at=NOW_S, item="tea"), struct(item="tea", at=NOW_S)),
     ],
 )
 def test_forms_of_one_request_are_reduced_alike(first, second):
-    assert "" != likeness.reduce(first, SPANS).text == likeness.reduce(second, SPANS).text
+    assert "" != likeness.reduce(first).text == likeness.reduce(second).text
 
 
 @pytest.mark.parametrize(
@@ -66,18 +64,18 @@ def test_forms_of_one_request_are_reduced_alike(first, second):
         (bill(), bill(("tip", int, 0), tip=50)),
         (bill(), bill(("options", Options, field(default_factory=Options)), options=Options(True))),
         (Int32Value(value=1), Int64Value(value=1)),
-        (NOW_S, NOW_S - 2),
-        (NOW_S, NOW_S + 7),
+        (NOW_S, NOW_S + 0.001),
+        (NOW, NOW.replace(microsecond=1)),
         ({NOW_S: 1}, {NOW_S + 1: 1}),
     ],
 )
 def test_different_requests_stay_different(first, second):
-    assert likeness.reduce(first, SPANS).text != likeness.reduce(second, SPANS).text
+    assert likeness.reduce(first).text != likeness.reduce(second).text
 
 
 @pytest.mark.parametrize("argument", [[SecretStr("a")], Int32Value.FromString(b"\x10\x01")])
 def test_value_that_may_hide_a_difference_has_no_likeness(argument):
-    assert "" == likeness.reduce(argument, SPANS).text
+    assert "" == likeness.reduce(argument).text
 
 
 class Parcel(BaseModel, extra="allow"):
@@ -89,4 +87,4 @@ class Parcel(BaseModel, extra="allow"):
     "argument", [[1], Parcel(), Parcel(tags={"a"}), Parcel(tags=None), Parcel(tags=None, more={1}), Parcel(secret="a")]
 )
 def test_reduction_finds_the_sets_that_ids_depend_on(argument):
-    assert likeness.has_set(argument) == likeness.reduce(argument, SPANS).has_set
+    assert likeness.has_set(argument) == likeness.reduce(argument).has_set
