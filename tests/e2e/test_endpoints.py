@@ -19,7 +19,7 @@ import pytest
 from crdtmesh.edge.contracts.transcoding import OWN_PATHS
 from crdtmesh.sdk import CallError, Client, Forbidden
 from crdtmesh.trial.local_node import LocalNode
-from crdtmesh.wire.gen.spawn.actors import protocol_pb2
+from crdtmesh.wire.gen.spawn.actors import actor_pb2, protocol_pb2
 from tests.e2e.cli import Ran, crdtmesh, eventually
 from tests.e2e.conftest import Nodes, hosted
 from tests.e2e.watch import status
@@ -78,6 +78,7 @@ class Guarded:
         token: str = "",
         plain: bool = False,
         certificate: Path | None = None,
+        body: bytes = b"",
     ) -> str:
         """Sends an HTTP request and returns the status line."""
         context = ssl.create_default_context(cafile=str(self.folder / "authority.pem"))
@@ -91,7 +92,9 @@ class Guarded:
             server_hostname=None if plain else "node.crdtmesh.internal",
         )
         header += f"Authorization: Bearer {token}\r\n" if token else ""
+        header += f"Content-Type: application/octet-stream\r\nContent-Length: {len(body)}\r\n" if body else ""
         writer.write(f"{method} {path} HTTP/1.1\r\nHost: 127.0.0.1\r\n{header}Connection: close\r\n\r\n".encode())
+        writer.write(body)
         line = (await reader.readline()).decode().strip()
         writer.close()
         return line
@@ -186,6 +189,26 @@ async def test_new_policy_closes_a_system_to_a_connected_client(
         await till.counter("shop", "visits").increment(1)
         assert await anext(other)
         await other.aclose()
+
+
+async def test_closed_system_refuses_spawns_over_http(guarded: Guarded) -> None:
+    tokens = {
+        name: (await guarded.admin("tokens", "issue", name, "--role", "client")).json()["token"]
+        for name in ("till", "office")
+    }
+    (guarded.folder / "policies").mkdir()
+    (guarded.folder / "policies/till.policy").write_text("type: deny\ncallers: client/till\ntarget_systems: test")
+    await guarded.start()
+
+    async def spawn(client: str, in_path: str, *systems: str) -> str:
+        actors = [actor_pb2.ActorId(system=system, name="ann", parent="basket") for system in systems]
+        body = protocol_pb2.SpawnRequest(actors=actors).SerializeToString()
+        path = f"/api/v1/system/{in_path}/actors/spawn"
+        return (await guarded.http(path, method="POST", token=tokens[client], body=body)).split()[1]
+
+    assert "403" == await spawn("till", "test", "test")
+    assert "403" == await spawn("till", "shop", "shop", "test")  # the body decides, not the path
+    assert "200" == await spawn("office", "test", "test")
 
 
 async def drained(stream: AsyncIterator[object]) -> None:
