@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable, Collection, Mapping
+from dataclasses import replace
 from functools import partial
 from typing import Any
 
@@ -18,6 +19,7 @@ from crdtmesh.edge.contracts.services import Contracts
 from crdtmesh.edge.documents.documents import Documents
 from crdtmesh.edge.documents.endpoint import EditorEndpoint
 from crdtmesh.edge.grpc_api.action_schemas import ActionSchemas
+from crdtmesh.edge.grpc_api.closed_systems import add_checked
 from crdtmesh.edge.grpc_api.cluster import ClusterView
 from crdtmesh.edge.grpc_api.large_updates import LargeUpdates
 from crdtmesh.edge.grpc_api.services import services_of
@@ -99,7 +101,8 @@ class Endpoints:
             types=types,
             as_bytes=partial(_as_bytes, types),
         )
-        self._page = OwnPage(config.name, services, types)
+        checked = [replace(each, add=partial(add_checked, each.add, access)) for each in services]
+        self._page = OwnPage(config.name, checked, types)
         self.grpc = self._platform.grpc_server(
             services,
             on_rejected=engine.client_rejected,

@@ -13,6 +13,7 @@ import ssl
 import sys
 from collections.abc import AsyncIterator
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -69,7 +70,14 @@ class Guarded:
         assert process.returncode is not None
         return Ran(process.returncode, out.decode(), err.decode())
 
-    async def http(
+    async def http(self, path: str, **options: Any) -> str:
+        """Sends an HTTP request and returns the status line."""
+        reader, writer = await self.request(path, **options)
+        line = (await reader.readline()).decode().strip()
+        writer.close()
+        return line
+
+    async def request(
         self,
         path: str,
         *,
@@ -79,8 +87,8 @@ class Guarded:
         plain: bool = False,
         certificate: Path | None = None,
         body: bytes = b"",
-    ) -> str:
-        """Sends an HTTP request and returns the status line."""
+    ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+        """Sends an HTTP request and returns its connection."""
         context = ssl.create_default_context(cafile=str(self.folder / "authority.pem"))
         if certificate is not None:
             context.load_cert_chain(certificate)
@@ -95,9 +103,7 @@ class Guarded:
         header += f"Content-Type: application/octet-stream\r\nContent-Length: {len(body)}\r\n" if body else ""
         writer.write(f"{method} {path} HTTP/1.1\r\nHost: 127.0.0.1\r\n{header}Connection: close\r\n\r\n".encode())
         writer.write(body)
-        line = (await reader.readline()).decode().strip()
-        writer.close()
-        return line
+        return reader, writer
 
 
 @pytest.fixture
@@ -209,6 +215,27 @@ async def test_closed_system_refuses_spawns_over_http(guarded: Guarded) -> None:
     assert "403" == await spawn("till", "test", "test")
     assert "403" == await spawn("till", "shop", "shop", "test")  # the body decides, not the path
     assert "200" == await spawn("office", "test", "test")
+
+
+async def test_closed_system_is_closed_in_the_json_api_too(guarded: Guarded) -> None:
+    token = (await guarded.admin("tokens", "issue", "till", "--role", "client")).json()["token"]
+    (guarded.folder / "policies").mkdir()
+    (guarded.folder / "policies/till.policy").write_text("type: deny\ncallers: client/till\ntarget_systems: office")
+    await guarded.start()
+    async with Client(f"unix:{guarded.node.socket}") as client:
+        for system in ("office", "shop"):
+            await client.register(system, "pay").set(f"wages of the {system}")
+
+    reads = ("state/{}/pay", "state/{}/", "explain/{}/pay", "changes/{}/pay", "history/{}/pay")
+    for method, path in [*(("GET", each) for each in reads), ("DELETE", "state/{}/pay")]:
+        assert "403" in await guarded.http(f"/mesh/v1/{path.format('office')}", method=method, token=token), path
+    assert "200" in await guarded.http("/mesh/v1/state/shop/pay", token=token)
+
+    # Watches start in the order of the query, so the closed system's snapshot would come first.
+    reader, writer = await guarded.request("/mesh/v1/events?system=office&system=shop", token=token)
+    received = await reader.readuntil(b"wages of the shop")
+    writer.close()
+    assert b"wages of the office" not in received
 
 
 async def drained(stream: AsyncIterator[object]) -> None:
