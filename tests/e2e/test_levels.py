@@ -172,7 +172,7 @@ async def test_session_reads_its_own_writes_at_another_node(trio: Trio) -> None:
             assert number == entry.value
         assert await eventually(lambda: remembers(trio.c, 2))
         await trio.c.kill()
-        await writer.state.update("test", "stock", "PNCounter", INCREMENT, session=session)
+        await writer.state.update("test", "stock", "PNCounter", INCREMENT, session=session, write="majority")
         await trio.a.kill()
         await trio.c.start()
         async with Client(trio.c.grpc) as late:
