@@ -39,9 +39,11 @@ type call struct {
 	metadata map[string]string
 	caller   *wire.ActorId // set for a nested call, which always has metadata
 
-	id     uint64
-	isSent bool
-	answer chan answer // capacity 1
+	id        uint64
+	isSent    bool
+	isWaiting bool        // it is held back by inFlightMax
+	since     time.Time   // when it began to wait, and later when it was sent
+	answer    chan answer // capacity 1
 }
 
 type answer struct {
@@ -54,6 +56,7 @@ type answer struct {
 // unknown outcome, and queued calls are sent on the next stream.
 type calls struct {
 	mutex     sync.Mutex
+	waiting   []*call // held back by inFlightMax; it may still have calls that were withdrawn
 	queue     []*call
 	sent      map[uint64]*call
 	cancelled []uint64
@@ -69,6 +72,10 @@ type calls struct {
 	hasOther  bool          // rejected calls can go to another node
 	hasWork   chan struct{} // capacity 1
 	sender    atomic.Pointer[sender]
+
+	// The longest recent round trip, and when it ended. They are measured only while calls wait.
+	roundTrip   time.Duration
+	roundTripAt time.Time
 
 	expiry    *time.Timer // nil before the first call
 	expiresAt time.Time   // when it fires; zero for never
@@ -91,9 +98,9 @@ func (c *calls) do(ctx context.Context, wanted call) answer {
 		c.mutex.Unlock()
 		return answer{err: errClosed}
 	}
-	c.queue = append(c.queue, asked)
+	c.add(asked)
 	c.expect(asked.deadline)
-	isAlone := len(c.queue) == 1 && len(c.sent) == 0
+	isAlone := !asked.isWaiting && len(c.queue) == 1 && len(c.sent) == 0
 	c.mutex.Unlock()
 	if sender := c.sender.Load(); !isAlone || sender == nil || !sender.sendOne(asked) {
 		c.wake()
@@ -123,6 +130,11 @@ func (c *calls) wake() {
 func (c *calls) giveUp(asked *call, reason error) *Error {
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
+	if asked.isWaiting {
+		asked.isWaiting = false
+		return c.unsent(reason)
+	}
+	c.wakeForWaiting()
 	if i := slices.Index(c.queue, asked); i >= 0 {
 		c.queue = slices.Delete(c.queue, i, i+1)
 		return c.unsent(reason)
@@ -156,6 +168,7 @@ func (c *calls) streamOpened(sender *sender) {
 func (c *calls) takeBatch(batch *wire.CallBatch, names *handles, callsMax int) bool {
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
+	c.admit()
 	if len(c.queue) == 0 && len(c.cancelled) == 0 || c.isLeaving() {
 		return false
 	}
@@ -169,7 +182,7 @@ func (c *calls) takeBatch(batch *wire.CallBatch, names *handles, callsMax int) b
 		}
 		count++
 		c.lastID++
-		next.id, next.isSent = c.lastID, true
+		next.id, next.isSent, next.since = c.lastID, true, now
 		c.sent[next.id] = next
 		batch.Id = append(batch.Id, next.id)
 		batch.Actor = append(batch.Actor, names.ofActor(next.actor))
@@ -205,6 +218,8 @@ func (c *calls) isLeaving() bool { return c.dismissal != nil || c.refusedAt != 0
 func (c *calls) receive(batch *wire.ReplyBatch, types map[uint32]string) error {
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
+	c.measure(batch.GetId())
+	c.wakeForWaiting()
 	for _, id := range batch.GetMissingResults() {
 		c.end(id, answer{typeURL: resultMissing})
 	}
@@ -282,8 +297,8 @@ func (c *calls) close() {
 	c.streamLost(errors.New("the client was closed"))
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
-	for _, asked := range c.queue {
+	for _, asked := range append(c.queue, slices.DeleteFunc(c.waiting, isWithdrawn)...) {
 		asked.answer <- answer{err: notApplied("not_connected", "the client was closed before the call was sent")}
 	}
-	c.queue, c.isClosed = nil, true
+	c.waiting, c.queue, c.isClosed = nil, nil, true
 }

@@ -35,6 +35,17 @@ func (c *calls) expire() {
 		}
 		return !now.Before(end)
 	}
+	c.waiting = slices.DeleteFunc(c.waiting, func(asked *call) bool {
+		if isWithdrawn(asked) {
+			return true
+		}
+		if !isOver(asked.deadline) {
+			return false
+		}
+		c.refuseLate(asked)
+		return true
+	})
+	c.wakeForWaiting()
 	c.queue = slices.DeleteFunc(c.queue, func(asked *call) bool {
 		if !isOver(asked.deadline) {
 			return false

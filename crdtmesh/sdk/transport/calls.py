@@ -52,6 +52,15 @@ CALL_SIZE_BYTES_MAX: Final = 15 * 1024 * 1024
 stream with all calls on it.
 """
 
+ROUND_TRIPS_LEFT_MIN: Final = 3
+"""A call that has waited at the in-flight limit is sent only if its remaining time covers this many recent round trips.
+
+One would not be enough, because the next round trip may be longer than the recent ones.
+"""
+
+_ROUND_TRIP_MEMORY_S: Final = 5.0
+"""How long the longest round trip counts as recent."""
+
 NOTICE_ID: Final = 2**64 - 1
 """An id that no call has. A failure with this id asks the client to move to another node."""
 
@@ -117,6 +126,9 @@ class Calls:
         self._sent: dict[int, PendingCall] = {}
         self._cancelled: list[int] = []
         self._waiters: deque[asyncio.Future[None]] = deque()
+        # The longest recent round trip, and when it ended. They are measured only while calls wait in `room`.
+        self._round_trip_s = 0.0
+        self._round_trip_at = -math.inf
         # If the node has rejected calls because it is shutting down: when the earliest of them was sent. The node
         # accepts no later call, so those can safely be resent to another node.
         self._refused_at = math.inf
@@ -165,18 +177,48 @@ class Calls:
             raise PayloadError(f"a call of {size} bytes exceeds {CALL_SIZE_BYTES_MAX}; send less at a time")
         return size
 
-    async def room(self) -> None:
-        """Waits until another call may be added. Waiters are admitted first in, first out."""
+    async def room(self, deadline: float) -> None:
+        """Waits until another call may be added. Waiters are admitted first in, first out.
+
+        Raises:
+            CallTimeout: the deadline has passed, or is so near that the call would probably end as `unknown`.
+        """
         if self.has_room:
             return
-        waiter = asyncio.get_running_loop().create_future()
+        loop = asyncio.get_running_loop()
+        queued_at, waiter = loop.time(), loop.create_future()
         self._waiters.append(waiter)
         try:
-            await waiter
+            async with asyncio.timeout_at(deadline):
+                await waiter
         except asyncio.CancelledError:
-            if waiter.done() and not waiter.cancelled():
-                self._admit_waiter()  # pass our slot to the next waiter
+            self._pass_slot(waiter)
             raise
+        except TimeoutError:
+            pass
+        else:
+            now = loop.time()
+            # A call that has most of its time left is always sent, because the slow calls may have had other actions.
+            if deadline - now > min(ROUND_TRIPS_LEFT_MIN * self._round_trip_s, now - queued_at):
+                return
+        self._pass_slot(waiter)
+        message = (
+            f"not sent, because it waited too long behind this client's other calls ({self._in_flight_max} may be in "
+            "flight); pass a longer timeout=, or make fewer calls at once"
+        )
+        raise CallTimeout(message, outcome="not_applied")
+
+    def _pass_slot(self, waiter: asyncio.Future[None]) -> None:
+        """Admits the next waiter if this one was admitted and adds no call."""
+        if waiter.done() and not waiter.cancelled():
+            self._admit_waiter()
+
+    def measure(self, batch: pb.ReplyBatch, now: float) -> None:
+        """Records the round trip of the oldest call that a batch answers. Call it before `receive`."""
+        if self._waiters and batch.id and (call := self._sent.get(min(batch.id))) is not None:
+            round_trip_s = now - call.sent_at
+            if round_trip_s >= self._round_trip_s or now - self._round_trip_at > _ROUND_TRIP_MEMORY_S:
+                self._round_trip_s, self._round_trip_at = round_trip_s, now
 
     def add(self, call: PendingCall) -> None:
         """Queues a call."""

@@ -212,7 +212,8 @@ class NodeStream:
             raise CallTimeout("the deadline had passed before the call was made", outcome="not_applied")
         size = self._calls.size_of(actor, action, payload, metadata)
         if not self._calls.has_room:
-            await self._room(deadline)
+            await self._calls.room(deadline)
+            self._check_open()
         future: asyncio.Future[tuple[str, bytes]] = loop.create_future()
         call = PendingCall(
             actor,
@@ -355,14 +356,6 @@ class NodeStream:
             self._has_work.set()
         return self._is_leaving
 
-    async def _room(self, deadline: float) -> None:
-        try:
-            async with asyncio.timeout_at(deadline):
-                await self._calls.room()
-        except TimeoutError:
-            raise CallTimeout("too many calls are in flight on this client", outcome="not_applied") from None
-        self._check_open()
-
     def _check_open(self) -> asyncio.AbstractEventLoop:
         """Checks that calls can be made from this process and thread, and returns the event loop.
 
@@ -494,6 +487,7 @@ class NodeStream:
     def _receive(self, batch: actors_pb2.ReplyBatch) -> Awaitable[None] | None:
         """Delivers replies. For a large batch, returns a coroutine that delivers the remaining parts."""
         self._heard_at = asyncio.get_running_loop().time()
+        self._calls.measure(batch, self._heard_at)
         parts = self._calls.receive(batch, self._leave)
         if next(parts, self) is not self:
             return self._receive_more(parts)

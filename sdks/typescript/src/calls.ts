@@ -25,6 +25,23 @@ const CALL_SIZE_MAX = 15 * 1024 * 1024
 const BATCH_SIZE_MAX = 1024 * 1024
 const BATCH_CALLS_MAX = 4_096
 
+/**
+ * Limits a client's queued and sent calls, so that a burst fits an actor's mailbox. Further calls wait. Nested calls are
+ * exempt, because the calls in flight may be waiting for them.
+ */
+const IN_FLIGHT_MAX = 1_024
+/**
+ * How many recent round trips the remaining time of a call that has waited must cover. It is not sent otherwise, because
+ * it would probably time out with an unknown outcome.
+ */
+const ROUND_TRIPS_LEFT_MIN = 3
+/** How long the longest round trip counts as recent. */
+const ROUND_TRIP_MEMORY_MS = 5_000
+
+const WAITED_TOO_LONG =
+  "not sent, because it waited too long behind this client's other calls; pass a longer timeout, or make fewer calls " +
+  'at once'
+
 /** An id that no call has. A failure with this id asks the client to move to another node. */
 const NOTICE_ID = 2n ** 64n - 1n
 
@@ -49,6 +66,8 @@ export interface Call {
 interface Pending extends Call {
   id: bigint
   deadline: number
+  /** When it was made, and later when it was sent. */
+  since: number
   timer: NodeJS.Timeout
   /** The listener that is registered on `signal`. */
   abort?: () => void
@@ -57,6 +76,10 @@ interface Pending extends Call {
 }
 
 export class Calls {
+  /** The calls that `IN_FLIGHT_MAX` holds back. */
+  #waiting = new Set<Pending>()
+  /** The longest recent round trip, and when it ended. It is measured only while calls wait. */
+  #roundTrip = { ms: 0, at: 0 }
   #queue = new Set<Pending>()
   #sent = new Map<bigint, Pending>()
   #cancelled: bigint[] = []
@@ -112,11 +135,12 @@ export class Calls {
       return Promise.reject(notApplied('timeout', 'the deadline had passed before the call was made'))
     const timeoutMs = Math.min(call.timeoutMs, TIMER_MS_MAX - GRACE_MS)
     return new Promise((resolve, reject) => {
+      const since = performance.now()
       // The spread comes last, because V8 is slow to add properties to a cloned object.
-      const pending: Pending = { id: 0n, deadline: performance.now() + timeoutMs, resolve, reject, ...call } as Pending
+      const pending: Pending = { id: 0n, deadline: since + timeoutMs, since, resolve, reject, ...call } as Pending
       const giveUp = (code: string) => this.#giveUp(pending, code)
       pending.timer = setTimeout(() => {
-        if (this.#queue.has(pending)) giveUp('timeout')
+        if (this.#queue.has(pending) || this.#waiting.has(pending)) giveUp('timeout')
         else pending.timer = setTimeout(giveUp, GRACE_MS, 'timeout')
       }, timeoutMs)
       if (call.signal) {
@@ -124,13 +148,41 @@ export class Calls {
         setMaxListeners(0, call.signal) // one listener per call in flight is not a leak
         call.signal.addEventListener('abort', pending.abort)
       }
-      this.#queue.add(pending)
+      const mayBeFull = this.#waiting.size > 0 || this.#queue.size + this.#sent.size >= IN_FLIGHT_MAX
+      if (mayBeFull && !call.caller) this.#waiting.add(pending)
+      else this.#queue.add(pending)
       this.onWork()
     })
   }
 
+  /** Queues the oldest waiting calls, as far as the limit allows. */
+  #admit(): void {
+    const now = performance.now()
+    let room = IN_FLIGHT_MAX
+    for (const call of [...this.#queue, ...this.#sent.values()]) if (!call.caller) room--
+    for (const call of this.#waiting) {
+      if (room <= 0) return
+      // A call that has most of its time left is always sent, because the slow calls may have had other actions.
+      if (call.deadline - now <= Math.min(ROUND_TRIPS_LEFT_MIN * this.#roundTrip.ms, now - call.since)) {
+        this.#giveUp(call, 'timeout')
+      } else {
+        this.#waiting.delete(call)
+        this.#queue.add(call)
+        room--
+      }
+    }
+  }
+
+  /** Records the round trip of the oldest of these answered calls. */
+  #measure(ids: bigint[]): void {
+    const at = performance.now()
+    const ms = ids.reduce((longest, id) => Math.max(longest, at - (this.#sent.get(id)?.since ?? at)), 0)
+    if (ms && (ms >= this.#roundTrip.ms || at - this.#roundTrip.at > ROUND_TRIP_MEMORY_MS)) this.#roundTrip = { ms, at }
+  }
+
   /** Returns the next batch to send, and marks its calls as in flight. */
   takeBatch(): CallBatch | undefined {
+    if (this.#waiting.size) this.#admit()
     if ((!this.#queue.size && !this.#cancelled.length) || this.#isLeaving) return undefined
     if (!this.#names.hasRoom(3 * BATCH_CALLS_MAX)) this.#names = new Handles()
     const batch = create(CallBatchSchema, { cancelled: this.#cancelled })
@@ -143,6 +195,7 @@ export class Calls {
       this.#queue.delete(call)
       this.#lastId += 1n
       call.id = this.#lastId
+      call.since = now
       this.#sent.set(call.id, call)
       batch.id.push(call.id)
       batch.actor.push(this.#names.actor(call.actor))
@@ -160,6 +213,7 @@ export class Calls {
 
   /** Delivers replies to their callers. Returns true if the client should now move to another node. */
   receive(batch: ReplyBatch): boolean {
+    if (this.#waiting.size) this.#measure(batch.id)
     for (const binding of batch.bindings) this.#types.set(binding.handle, binding.target.value as string)
     for (const id of batch.missingResults) {
       const call = this.#sent.get(id)
@@ -180,6 +234,7 @@ export class Calls {
       if (call && isResent) this.#requeue(call)
       else this.#end(id)?.reject(failureOf(code, outcome, message, refusal, grpcStatus))
     }
+    if (this.#waiting.size) this.onWork()
     return this.#isLeaving && !this.#sent.size
   }
 
@@ -203,11 +258,12 @@ export class Calls {
   /** Fails all remaining calls. */
   close(error: MeshError): void {
     this.streamLost(error.message)
-    for (const call of this.#queue) {
+    for (const call of [...this.#queue, ...this.#waiting]) {
       settle(call)
       call.reject(error)
     }
     this.#queue.clear()
+    this.#waiting.clear()
   }
 
   #end(id: bigint): Pending | undefined {
@@ -224,8 +280,11 @@ export class Calls {
 
   #giveUp(call: Pending, code: string): void {
     settle(call)
-    if (this.#queue.delete(call)) {
+    const hasWaited = this.#waiting.delete(call)
+    if (hasWaited || this.#queue.delete(call)) {
+      if (!hasWaited && this.#waiting.size) this.onWork()
       if (this.#absence) call.reject(notApplied('not_connected', `no node: ${this.#absence}`))
+      else if (hasWaited && code === 'timeout') call.reject(notApplied(code, WAITED_TOO_LONG))
       else call.reject(notApplied(code, 'the caller stopped waiting before the call was sent'))
     } else if (this.#sent.delete(call.id)) {
       this.#cancelled.push(call.id)

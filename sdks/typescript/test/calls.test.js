@@ -62,6 +62,30 @@ test('a call whose write a stopping node refused is not resent, because its hand
   assert.equal(await result, 'storage_failed')
 })
 
+test('calls beyond the limit are sent only if they have time for a reply', async (t) => {
+  let now = 0
+  t.mock.method(performance, 'now', () => now)
+  const calls = new Calls(false, () => {})
+  calls.streamOpened()
+  const make = (action, timeoutMs, more) =>
+    calls.do({ ...call, action, metadata: {}, timeoutMs, ...more }).catch((error) => error)
+  for (let count = 0; count < 1_024; count++) make('add', 600_000)
+  const late = make('late', 100_000)
+  make('nested', 600_000, { caller: call.actor })
+  assert.equal(calls.takeBatch().id.length, 1_025)
+  now = 90_000
+  make('barely waited', 20_000)
+  const last = make('last', 600_000)
+  assert.equal(calls.takeBatch(), undefined)
+  calls.receive({ bindings: [], id: [1n], typeUrl: [], payload: [], missingResults: [], failures: [] })
+  assert.deepEqual(calls.takeBatch().timeoutMs, [20_000])
+  const refusal = await late
+  assert.deepEqual([refusal.code, refusal.outcome], ['timeout', 'not_applied'])
+  assert.match(refusal.message, /longer timeout/)
+  calls.close(new Error('closed'))
+  assert.equal((await last).message, 'closed')
+})
+
 test('the built-in get returns the value of a CRDT', () => {
   const payload = toBinary(ValueSchema, create(ValueSchema, { type: 'PNCounter', data: toData(5) }))
   assert.equal(decodeResult('get', 'type.googleapis.com/crdtmesh.v1.Value', payload), 5)

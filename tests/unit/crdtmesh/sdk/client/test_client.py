@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
+from unittest import mock
 
 import pytest
 
@@ -17,7 +18,8 @@ from crdtmesh.sdk.errors import (
     UnknownActor,
     error_for,
 )
-from crdtmesh.sdk.transport.calls import CALL_SIZE_BYTES_MAX, REPLIES_AT_ONCE
+from crdtmesh.sdk.transport.calls import CALL_SIZE_BYTES_MAX, REPLIES_AT_ONCE, Calls, PendingCall
+from crdtmesh.sdk.transport.refs import ActorRef
 from crdtmesh.wire import payloads
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2 as pb
 from crdtmesh.wire.gen.crdtmesh.v1 import values_pb2
@@ -182,6 +184,36 @@ async def test_calls_beyond_the_bound_wait_their_turn(node: Node) -> None:
         await reply(stream, (1, "ok"), (3, "ok"))
         assert ["ok"] * 3 == await asyncio.gather(*tasks)
         assert 0 == len(client._stream._calls)
+
+
+@pytest.mark.parametrize(
+    ("queued_at", "deadline", "is_sent"),
+    [(0, 10, False), (0, 60, True), (8.5, 10, True)],
+    ids=["too late for a round trip", "long timeout", "has barely waited"],
+)
+async def test_queued_call_is_sent_only_if_it_has_time_for_its_reply(
+    queued_at: float, deadline: float, is_sent: bool
+) -> None:
+    loop, calls = asyncio.get_running_loop(), Calls(in_flight_max=1)
+    start = loop.time()
+    fields: dict[str, Any] = {"type_url": "", "payload": b"", "size": 0, "metadata": None, "caller": None}
+    calls.add(PendingCall(ActorRef("s", "a"), "x", deadline=start + 60, future=loop.create_future(), **fields))
+    calls.take_batch(start + 8)
+    with mock.patch.object(loop, "time", return_value=start + queued_at) as clock:
+        queued, behind = (asyncio.create_task(calls.room(start + each)) for each in (deadline, 600))
+        await asyncio.sleep(0)
+        clock.return_value = start + 9
+        replies = pb.ReplyBatch(id=[1])
+        calls.measure(replies, start + 9)
+        list(calls.receive(replies, lambda: False))
+        if is_sent:
+            await queued
+            assert behind.cancel()
+        else:
+            with pytest.raises(CallTimeout, match="timeout=") as raised:
+                await queued
+            assert "not_applied" == raised.value.outcome
+            await behind  # it gets the unused slot
 
 
 async def test_replies_to_unknown_calls_are_dropped(node: Node) -> None:

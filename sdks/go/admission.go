@@ -1,0 +1,101 @@
+package crdtmesh
+
+import (
+	"context"
+	"slices"
+	"time"
+)
+
+const (
+	// inFlightMax limits a client's queued and sent calls, so that a burst fits an actor's mailbox. Further calls wait.
+	// Nested calls are exempt, because the calls in flight may be waiting for them.
+	inFlightMax = 1024
+
+	// roundTripsLeftMin is how many recent round trips the remaining time of a call that has waited must cover. It is
+	// not sent otherwise, because it would probably time out with an unknown outcome.
+	roundTripsLeftMin = 3
+
+	// roundTripMemory is how long the longest round trip counts as recent.
+	roundTripMemory = 5 * time.Second
+)
+
+// add queues a call, or lets it wait if the limit may be reached. The caller of each method here holds the mutex.
+func (c *calls) add(asked *call) {
+	if asked.caller != nil || len(c.waiting) == 0 && len(c.queue)+len(c.sent) < inFlightMax {
+		c.queue = append(c.queue, asked)
+		return
+	}
+	asked.isWaiting, asked.since = true, time.Now()
+	c.waiting = append(c.waiting, asked)
+}
+
+// admit queues the oldest waiting calls, as far as the limit allows.
+func (c *calls) admit() {
+	if len(c.waiting) == 0 {
+		return
+	}
+	now := time.Now()
+	for room := c.room(); room > 0 && len(c.waiting) > 0; {
+		next := c.waiting[0]
+		c.waiting[0], c.waiting = nil, c.waiting[1:]
+		switch {
+		case isWithdrawn(next):
+		// A call that has most of its time left is always sent, because the slow calls may have had other actions.
+		case next.deadline.Sub(now) <= min(roundTripsLeftMin*c.roundTrip, now.Sub(next.since)):
+			c.refuseLate(next)
+		default:
+			next.isWaiting = false
+			c.queue = append(c.queue, next)
+			room--
+		}
+	}
+}
+
+// room returns how many more calls the limit allows.
+func (c *calls) room() int {
+	room := inFlightMax
+	for _, asked := range c.queue {
+		if asked.caller == nil {
+			room--
+		}
+	}
+	for _, asked := range c.sent {
+		if asked.caller == nil {
+			room--
+		}
+	}
+	return room
+}
+
+// isWithdrawn reports whether the caller of a call in calls.waiting has stopped waiting.
+func isWithdrawn(asked *call) bool { return !asked.isWaiting }
+
+// refuseLate fails a waiting call that has too little time left.
+func (c *calls) refuseLate(asked *call) {
+	err := c.unsent(context.DeadlineExceeded)
+	if c.absence == nil {
+		err.Message = "not sent, because it waited too long behind this client's other calls; " +
+			"use a longer timeout, or make fewer calls at once"
+	}
+	asked.answer <- answer{err: err}
+}
+
+// wakeForWaiting makes the writer check the waiting calls. Call it whenever other calls may have ended.
+func (c *calls) wakeForWaiting() {
+	if len(c.waiting) > 0 {
+		c.wake()
+	}
+}
+
+// measure records the round trip of the oldest of these answered calls.
+func (c *calls) measure(ids []uint64) {
+	if len(c.waiting) == 0 || len(ids) == 0 {
+		return
+	}
+	if oldest := c.sent[slices.Min(ids)]; oldest != nil {
+		now := time.Now()
+		if took := now.Sub(oldest.since); took >= c.roundTrip || now.Sub(c.roundTripAt) > roundTripMemory {
+			c.roundTrip, c.roundTripAt = took, now
+		}
+	}
+}
