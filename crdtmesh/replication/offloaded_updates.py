@@ -2,7 +2,7 @@
 
 1. On the loop, `OffloadedUpdate` captures the entries, their hidden companion entries (such as expiry times), the next
    dot and the time.
-2. In a thread, `work` computes the event, its PUSH message and the entries' new rows for the disk.
+2. In a thread, `work` computes the event, its PUSH message, and the new rows of the entries that it mostly wrote.
 3. The update is then applied like any other, with the `OffloadedUpdate` attached. If the entries and the next dot are
    unchanged, the precomputed event is used. Otherwise the operations are executed from scratch.
 
@@ -21,6 +21,7 @@ from crdtmesh.crdts.core.dots import DOT_BITS, N_MAX
 from crdtmesh.crdts.core.mutation import LocalMutation
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import CrdtError
+from crdtmesh.crdts.yjs.text import Pieces
 from crdtmesh.replication import messages
 from crdtmesh.replication.offload import OffloadedWork
 from crdtmesh.replication.options import OFFLOAD_BYTES_MIN
@@ -33,6 +34,12 @@ from crdtmesh.replication.update import Update
 
 OFFLOAD_OPERATIONS_MIN: Final = 64
 """An update with more operations than this takes more than a few milliseconds, so it runs in a worker thread."""
+
+_ROW_GROWTH_MAX: Final = 4
+"""An entry's row is prepared only if the entry is at most this many times as large as the update.
+
+Otherwise each batch of an import would encode the whole entry. The next checkpoint encodes it once (`offloaded_rows`).
+"""
 
 
 class _Part(NamedTuple):
@@ -120,7 +127,8 @@ class OffloadedUpdate(OffloadedWork):
                 self._own_store, _ = entry.data_type.absorb(seen.store, CausalContext(table), delta)
             # A Yjs document is stored in several rows (see `large_pieces`), so no single row is prepared for it.
             is_document = entry.name.type_name == DOCUMENT_TYPE
-            row = b"" if is_document else write_row(entry.name, entry.data_type, ready[0], table)
+            is_written = not is_document and copy.size_bytes <= _ROW_GROWTH_MAX * self.size_bytes
+            row = write_row(entry.name, entry.data_type, ready[0], table) if is_written else b""
             self._done.append((entry, ready, row if len(row) > OFFLOAD_BYTES_MIN else b""))
         self.event = event
 
@@ -190,4 +198,8 @@ def view_of(entry: Entry, view: Snapshot | None) -> Snapshot | None:
 
 def _capture(entry: Entry, operations: Sequence[Operation], view: Snapshot | None) -> _Part:
     copy, own = entry.copied(), view_of(entry, view)
-    return _Part(entry, copy, copy if own is None or not own.is_detached else own.copied(), operations)
+    if own is not None and own.is_detached:
+        return _Part(entry, copy, own.copied(), operations)
+    if isinstance(copy.store, Pieces):
+        copy.store.take_documents(entry.store)  # the copy is about to replace the entry's store
+    return _Part(entry, copy, copy, operations)

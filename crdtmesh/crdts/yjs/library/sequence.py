@@ -37,6 +37,7 @@ class Sequence:
         "_made",
         "_ready",
         "_shown",
+        "_subscription",
         "_text",
         "_waited",
         "_waiting",
@@ -50,7 +51,8 @@ class Sequence:
         self._text: Text = self._doc.get(_ROOT, type=Text)
         # Cached value of the text. Each edit needs it, and reading a large text from the library takes milliseconds.
         self._shown: str | None = None
-        self._made: list[bytes] = []
+        made: list[bytes] = []
+        self._made = made
         # For each client, the clock up to which its blocks and all their dependencies have arrived.
         self._clocks: dict[int, int] = {}
         # Blocks that are ready and deletions that were received, but not yet passed to the library.
@@ -62,8 +64,12 @@ class Sequence:
         # blocks' own client, the blocks, index of the first pending block).
         self._waiting: dict[int, list[tuple[int, int, int, list[Block], int]]] = {}
         self._waited = 0
-        # The observer is never removed, because that crashed older versions of pycrdt.
-        self._doc.observe(lambda event: self._made.append(event.update))
+        # The observer must not refer to this object, or `__del__` would never run.
+        self._subscription = self._doc.observe(lambda event: made.append(event.update))
+
+    def __del__(self) -> None:
+        """Removes the observer. It refers to the document from native code, a cycle that Python cannot collect."""
+        self._doc.unobserve(self._subscription)
 
     def __str__(self) -> str:
         """Returns the text. An update is visible once all its dependencies have been applied."""
