@@ -51,6 +51,7 @@ class EntryTable:
     Attributes:
         piece_rows: for each entry number, the dots of the large Yjs updates that have their own rows on disk
             (`large_pieces`).
+        unlisted: the numbers of the empty entries that listings skip. Call `relist` when one of them changes.
     """
 
     __slots__ = (
@@ -58,6 +59,7 @@ class EntryTable:
         "_decoded",
         "_dropped",
         "_free",
+        "_listed",
         "_numbered",
         "_orders",
         "_packed_at",
@@ -69,6 +71,7 @@ class EntryTable:
         "_versions",
         "_voter_lists",
         "piece_rows",
+        "unlisted",
     )
 
     def __init__(self, system: str, table: ReplicaTable, decoded: DecodedEntries | None = None) -> None:
@@ -98,6 +101,10 @@ class EntryTable:
         self._returned: dict[tuple[str, str], Entry] = {}
         # The sorted keys of each type that has been listed. Adding rows in bulk discards them.
         self._orders: dict[str, SortedKeys] = {}
+        # Like `_orders`, without the entries in `unlisted`. A type is added when a listing first meets an empty entry.
+        # A deleted entry stays until its events are trimmed, and each listing would otherwise visit it again.
+        self._listed: dict[str, SortedKeys] = {}
+        self.unlisted: set[int] = set()
         # The highest version of any dropped entry. New entries start here, so a recreated entry reuses no version.
         self._version = 0
 
@@ -338,6 +345,7 @@ class EntryTable:
             self._by_type.setdefault(type_name, {}).update(zip(by_key, numbers, strict=True))
             self._orders.pop(type_name, None)
             added += numbers
+        self._relist_all()
         self._find_voter_lists()
         return added
 
@@ -384,6 +392,7 @@ class EntryTable:
             return False
         count = len(self)
         self._orders.clear()
+        self._relist_all()
         names_in(zip(numbers, rows, strict=True), self._by_type)
         if len(self) != count + len(rows):
             raise ValueError(f"one of the entries {first} to {last} has the same name as another entry")
@@ -417,6 +426,8 @@ class EntryTable:
         self._by_type[type_name][data] = number
         if type_name in self._orders:
             self._orders[type_name].add(data)
+            if type_name in self._listed:
+                self._listed[type_name].add(data)
         if type_name == VOTERS_TYPE and key.startswith(VOTERS_PREFIX):
             self._voter_lists.add(number)
 
@@ -469,37 +480,63 @@ class EntryTable:
 
         The listing starts after the key and type in `after`.
         """
-        for _, number in self.sorted_names(prefix, after, has_companions=has_companions):
+        for _, number in self.sorted_names(prefix, after, has_companions=has_companions, has_empty=False):
             entry = self.peek(number)
             if entry is not None and not entry.is_bottom:
                 yield entry
 
     def sorted_names(
-        self, prefix: str = "", after: tuple[str, str] = ("", ""), only: str = "", *, has_companions: bool = True
+        self,
+        prefix: str = "",
+        after: tuple[str, str] = ("", ""),
+        only: str = "",
+        *,
+        has_companions: bool = True,
+        has_empty: bool = True,
     ) -> Iterator[tuple[EntryName, int]]:
         """Yields the names and numbers of entries in order, restricted to the type `only` if given. Decodes no entries.
 
-        Complexity: O(entries yielded), except that the first listing of a type sorts its keys.
+        Complexity: O(entries yielded), except that the first listing of a type sorts its keys. Without `has_empty`, an
+        empty entry is visited only by the first listing that reaches it.
         """
         types = [type_name for type_name in self._by_type if only in ("", type_name)]
         first = max(prefix, after[0])
-        for name in merge(*[self._names_from(first, type_name, has_companions=has_companions) for type_name in types]):
+        by_type = [self._names_from(first, each, has_companions=has_companions, has_empty=has_empty) for each in types]
+        for name in merge(*by_type):
             if not name.key.startswith(prefix):
                 return
             if not has_companions and SEPARATOR in name.key:
                 continue
             number = self._number_of(name)
             if name > after and number is not None:  # None if it was dropped during the iteration
-                yield name, number
+                if has_empty or not self.is_bottom(number):
+                    yield name, number
+                else:
+                    self._unlist(name, number)
+
+    def _unlist(self, name: EntryName, number: int) -> None:
+        if number not in self.unlisted:
+            if name.type_name not in self._listed:
+                self._listed[name.type_name] = self._ordered(name.type_name).copy()
+            self._listed[name.type_name].remove(name.key.encode())
+            self.unlisted.add(number)
+
+    def relist(self, entry: Entry) -> None:
+        """Makes listings visit an entry in `unlisted` again."""
+        self.unlisted.remove(entry.number)
+        self._listed[entry.name.type_name].add(entry.name.key.encode())
+
+    def _relist_all(self) -> None:
+        self._listed.clear()
+        self.unlisted.clear()
 
     def live_names(self, prefix: str = "", only: str = "") -> Iterator[EntryName]:
         """Yields the names of non-empty entries in order, restricted to the type `only` if given.
 
         Skips companion entries, and decodes no entries.
         """
-        for name, number in self.sorted_names(prefix, only=only, has_companions=False):
-            if not self.is_bottom(number):
-                yield name
+        for name, _ in self.sorted_names(prefix, only=only, has_companions=False, has_empty=False):
+            yield name
 
     def keys_below(self, prefix: str, type_name: str) -> list[bytes]:
         """Returns the sorted UTF-8 keys of one type that start with a prefix, including those of empty entries."""
@@ -508,19 +545,23 @@ class EntryTable:
         start = prefix.encode()
         return self._ordered(type_name).between(start, start + b"\xff")  # 0xff never occurs in UTF-8
 
-    def _names_from(self, first: str, type_name: str, *, has_companions: bool) -> Iterator[EntryName]:
+    def _names_from(self, first: str, type_name: str, *, has_companions: bool, has_empty: bool) -> Iterator[EntryName]:
         """Yields a type's names in order. Without `has_companions`, it yields only the first companion of each entry.
 
         A projection has a companion for each source. The first is still yielded, because a merge would otherwise search
         through a type that has nothing but companions.
         """
-        keys = self._ordered(type_name).starting_at(first.encode())
+        keys = self._keys_from(first, type_name, has_empty=has_empty)
         while (data := next(keys, None)) is not None:
             key = data.decode()
             yield EntryName(key, type_name)
             if not has_companions and SEPARATOR in key:
                 after_companions = key.partition(SEPARATOR)[0] + "\1"
-                keys = self._ordered(type_name).starting_at(after_companions.encode())
+                keys = self._keys_from(after_companions, type_name, has_empty=has_empty)
+
+    def _keys_from(self, first: str, type_name: str, *, has_empty: bool) -> Iterator[bytes]:
+        listed = None if has_empty else self._listed.get(type_name)
+        return (self._ordered(type_name) if listed is None else listed).starting_at(first.encode())
 
     def sort_keys(self) -> int:
         """Sorts the keys of each type that has not been listed yet, and returns their number."""
@@ -544,6 +585,10 @@ class EntryTable:
         del self._by_type[type_name][data]
         if type_name in self._orders:
             self._orders[type_name].remove(data)
+            if entry.number in self.unlisted:
+                self.unlisted.remove(entry.number)
+            elif type_name in self._listed:
+                self._listed[type_name].remove(data)
         self._decoded.queue.pop(entry, None)
         self._voter_lists.discard(entry.number)
         self._numbered[entry.number] = None

@@ -57,6 +57,7 @@ from crdtmesh.replication.state.events import (
     covers,
 )
 from crdtmesh.replication.state.fingerprints import Fingerprints
+from crdtmesh.replication.state.instance_records import InstanceRecords
 from crdtmesh.replication.state.multi_key_events import Spans
 from crdtmesh.replication.state.named_rows import NamedRows
 from crdtmesh.replication.state.offloaded_rows import OffloadedRows
@@ -99,6 +100,7 @@ class Shard:
 
     __slots__ = (
         "_fingerprints",
+        "_instance_records",
         "_recent",
         "applied",
         "dirty",
@@ -145,6 +147,7 @@ class Shard:
         self.low = CausalContext(self.table)
         self.trims = 0
         self._fingerprints: Fingerprints | None = None
+        self._instance_records: InstanceRecords | None = None
         self._recent: Final = RecentChanges() if recent is None else recent
         self.offloaded_rows: Final = (
             OffloadedRows(ReplicationOptions(), []) if offloaded_rows is None else offloaded_rows
@@ -375,6 +378,10 @@ class Shard:
 
     def _mark(self, entry: Entry) -> None:
         entry.row = b""
+        if entry.number in self.entries.unlisted:
+            self.entries.relist(entry)
+        if self._instance_records is not None:
+            self._instance_records.changed(entry)
         if self.prepared is not None:
             self.prepared.discard(entry.number)
         if not entry.is_dirty:
@@ -481,6 +488,7 @@ class Shard:
                 self._recent.forget(key)
         numbers = self.entries.add_rows(rows)
         self.dirty += numbers
+        self._instance_records = None
         if self._fingerprints is not None:
             self._fingerprints.added(numbers)
 
@@ -566,6 +574,13 @@ class Shard:
         That is so if it has all the old events that were dropped from the dot-to-entry index.
         """
         return self.low.issubset(theirs)
+
+    @property
+    def instance_records(self) -> InstanceRecords:
+        """The index of the records of instances. The first access starts tracking changes."""
+        if self._instance_records is None:
+            self._instance_records = InstanceRecords(self.entries)
+        return self._instance_records
 
     @property
     def fingerprints(self) -> Fingerprints:

@@ -22,6 +22,18 @@ class SortedKeys:
         # The keys of leaf i are less than separator i, and those of the later leaves are not.
         self._separators = [leaf[0] for leaf in self._leaves[1:]]
 
+    def __contains__(self, key: bytes) -> bool:
+        leaf = self._leaves[bisect_right(self._separators, key)]
+        at = bisect_left(leaf, key)
+        return at < len(leaf) and leaf[at] == key
+
+    def copy(self) -> "SortedKeys":
+        """Returns an independent set with the same keys. Complexity: O(keys), in native code."""
+        copied = SortedKeys(())
+        copied._leaves = [leaf.copy() for leaf in self._leaves]
+        copied._separators = self._separators.copy()
+        return copied
+
     def add(self, key: bytes) -> None:
         """Adds a key that is not in the set."""
         index = bisect_right(self._separators, key)

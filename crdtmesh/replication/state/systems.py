@@ -275,10 +275,15 @@ class Systems:
         entry = None if shard is None else shard.entries.peek_view(key)
         return None if entry is None or entry.is_hidden else entry
 
-    def entries(self, system: str, prefix: str, after: tuple[str, str]) -> Iterator[Entry]:
+    def entries(
+        self, system: str, prefix: str, after: tuple[str, str], templates: Collection[str] = ()
+    ) -> Iterator[Entry]:
         """Yields the entries with a key prefix, except empty, expired and internal entries; see `Replica.entries`."""
         shards = self._systems.get(system) or ()
-        by_shard = [shard.entries.sorted(prefix, after, has_companions=False) for shard in shards]
+        if templates:
+            by_shard = [shard.instance_records.sorted(templates, prefix, after) for shard in shards]
+        else:
+            by_shard = [shard.entries.sorted(prefix, after, has_companions=False) for shard in shards]
         for entry in merge(*by_shard, key=lambda entry: entry.name):
             if not entry.is_hidden:
                 yield entry

@@ -10,6 +10,7 @@ from hashlib import blake2b
 from typing import Final, NamedTuple
 
 from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.state.sorted_keys import SortedKeys
 from crdtmesh.runtime.address import ActorAddress, declared_as
 from crdtmesh.runtime.durable.jobs.records import call_key_of, job_in
 from crdtmesh.runtime.durable.task import ScheduledCall, time_of
@@ -49,6 +50,8 @@ class CallIndex:
         self._jobs: dict[str, tuple[int, Indexed]] = {}
         self._by_id: dict[str, tuple[EntryKey, ...]] = {}
         self._totals: Counter[tuple[CallKind, ActorAddress, str]] = Counter()
+        # The indexed keys as `_sortable` encodes them. None until a paged list needs them, which saves their memory.
+        self._order: SortedKeys | None = None
 
     @property
     def has_backlog(self) -> bool:
@@ -67,6 +70,8 @@ class CallIndex:
         indexed = self._jobs.pop(job)[1] if is_job else self._calls.pop(key, None)
         if indexed is None:
             return
+        if self._order is not None and (data := _sortable(key)) in self._order:
+            self._order.remove(data)
         group = _group_of(indexed)
         self._totals[group] -= 1
         if not self._totals[group]:
@@ -113,6 +118,8 @@ class CallIndex:
 
     def _add(self, key: EntryKey, indexed: Indexed) -> None:
         self._totals[_group_of(indexed)] += 1
+        if self._order is not None and (data := _sortable(key)) not in self._order:
+            self._order.add(data)
         job = job_in(key)
         if job and job not in self._jobs and not indexed.call_id and call_key_of(job, time_of(key)) == key:
             self._jobs[job] = time_of(key), indexed
@@ -138,6 +145,18 @@ class CallIndex:
         yield from self._calls.items()
         for job, (at_ms, indexed) in self._jobs.items():
             yield call_key_of(job, at_ms), indexed
+
+    def items_after(self, after: EntryKey) -> Iterator[tuple[EntryKey, Indexed]]:
+        """Like `items` for the keys above `after`, in order. Complexity: O(items yielded), after the first use."""
+        self.index_pending(len(self._pending))
+        if self._order is None:
+            self._order = SortedKeys({_sortable(key) for key, _ in self.items()})
+        for data in self._order.starting_at(_sortable(after) + b"\0"):
+            key = _key_in(data)
+            if key in self._calls:
+                yield key, self._calls[key]
+            elif self._key_of_job(job := job_in(key)) == key:
+                yield key, self._jobs[job][1]
 
     def scan(self) -> Iterator[tuple[EntryKey, Indexed]]:
         """Like `items`, but each step is short, and the index may change between two steps."""
@@ -171,6 +190,16 @@ def id_of(key: EntryKey) -> str:
 def hashed_id(*names: str) -> str:
     """Returns a hash of these names as 12 hexadecimal digits."""
     return blake2b("\0".join(names).encode(), digest_size=_ID_BYTES).hexdigest()
+
+
+def _sortable(key: EntryKey) -> bytes:
+    """Encodes a key as bytes that sort as the keys do. A field may contain zero bytes, so they are escaped."""
+    return "\0\0".join([field.replace("\0", "\0\1") for field in key]).encode()
+
+
+def _key_in(data: bytes) -> EntryKey:
+    system, key, type_name = [field.replace("\0\1", "\0") for field in data.decode().split("\0\0")]
+    return EntryKey(system, key, type_name)
 
 
 def _ids_of(key: EntryKey, indexed: Indexed) -> list[str]:

@@ -379,8 +379,11 @@ type ListStateRequest struct {
 	// From the previous page; empty for the first.
 	PageToken string `protobuf:"bytes,4,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	// Above `local`, each page is joined from that many voters, and they are repaired before the response is sent.
-	Level         Level         `protobuf:"varint,5,opt,name=level,proto3,enum=crdtmesh.v1.Level" json:"level,omitempty"`
-	LevelOptions  *LevelOptions `protobuf:"bytes,6,opt,name=level_options,json=levelOptions,proto3" json:"level_options,omitempty"`
+	Level        Level         `protobuf:"varint,5,opt,name=level,proto3,enum=crdtmesh.v1.Level" json:"level,omitempty"`
+	LevelOptions *LevelOptions `protobuf:"bytes,6,opt,name=level_options,json=levelOptions,proto3" json:"level_options,omitempty"`
+	// Only for the records of instances in the system `_mesh`: lists only those of these templates, by their stored names.
+	// A node of the previous release ignores it.
+	Templates     []string `protobuf:"bytes,7,rep,name=templates,proto3" json:"templates,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -453,6 +456,13 @@ func (x *ListStateRequest) GetLevel() Level {
 func (x *ListStateRequest) GetLevelOptions() *LevelOptions {
 	if x != nil {
 		return x.LevelOptions
+	}
+	return nil
+}
+
+func (x *ListStateRequest) GetTemplates() []string {
+	if x != nil {
+		return x.Templates
 	}
 	return nil
 }
@@ -1926,7 +1936,7 @@ const file_crdtmesh_v1_state_proto_rawDesc = "" +
 	"\x05value\x18\x03 \x01(\v2\x12.crdtmesh.v1.ValueR\x05value\x12\x14\n" +
 	"\x05token\x18\x04 \x01(\tR\x05token\x12'\n" +
 	"\rexpires_at_ms\x18\x05 \x01(\x04H\x00R\vexpiresAtMs\x88\x01\x01B\x10\n" +
-	"\x0e_expires_at_ms\"\xe8\x01\n" +
+	"\x0e_expires_at_ms\"\x86\x02\n" +
 	"\x10ListStateRequest\x12\x16\n" +
 	"\x06system\x18\x01 \x01(\tR\x06system\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\tR\x06prefix\x12\x1b\n" +
@@ -1934,7 +1944,8 @@ const file_crdtmesh_v1_state_proto_rawDesc = "" +
 	"\n" +
 	"page_token\x18\x04 \x01(\tR\tpageToken\x12(\n" +
 	"\x05level\x18\x05 \x01(\x0e2\x12.crdtmesh.v1.LevelR\x05level\x12>\n" +
-	"\rlevel_options\x18\x06 \x01(\v2\x19.crdtmesh.v1.LevelOptionsR\flevelOptions\"n\n" +
+	"\rlevel_options\x18\x06 \x01(\v2\x19.crdtmesh.v1.LevelOptionsR\flevelOptions\x12\x1c\n" +
+	"\ttemplates\x18\a \x03(\tR\ttemplates\"n\n" +
 	"\x11ListStateResponse\x121\n" +
 	"\aentries\x18\x01 \x03(\v2\x17.crdtmesh.v1.StateEntryR\aentries\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"_\n" +

@@ -2,6 +2,7 @@
 
 from crdtmesh.common.call_metadata import CALL_ID_METADATA
 from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.durable.call_index import CallIndex
 from crdtmesh.runtime.durable.jobs.records import call_key_of
 from crdtmesh.runtime.durable.task import ScheduledCall
@@ -46,3 +47,15 @@ def test_counts_are_right_before_the_runtime_has_handled_a_removal():
     removed = next(node.replica.keys("_mesh", "schedule\x1f"))
     node.replica.update(removed, [Operation("clear")], ticket=None, wall_ms=node.wall_ms)
     assert [0] == [count.delayed for count in node.runtime.calls.counts()]
+
+
+def test_items_after_a_key_are_in_order_and_follow_changes():
+    names = ("a", "a\0", "a\0\0", "a\0\1", "a\1", "é", "\U0001f600")
+    others = [EntryKey(system, name, "T") for system in ("s", "s2") for name in names]
+    stored = {FIRST, *others[::2]}
+    index = CallIndex(find, stored)
+    for key in (REPEATED, NAMED, *others, FIRST):
+        for after in (EntryKey("", "", ""), FIRST, *others):
+            assert sorted(each for each in stored if each > after) == [each for each, _ in index.items_after(after)]
+        stored ^= {key}
+        index.changed(key, is_stored=key in stored)
