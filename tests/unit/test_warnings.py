@@ -22,6 +22,7 @@ EVENT = re.compile(r"([a-z]+\.[a-z_]+)(?: |$)")
 # Events whose names are built at run time, or that are logged through a wrapper.
 MADE_UP = {
     "member.died",
+    "packet.rejected",
     *(hazard.value for hazard in Hazard if hazard.is_warning),
     *(row.event for row in Condition if row.event),
     *(f"replication.{kind}" for kind in get_args(AlarmKind)),

@@ -28,7 +28,7 @@ from crdtmesh.crdts.yjs.yjs_reader import (
 from crdtmesh.crdts.yjs.yjs_updates import IS_KEYED, Block, Update, pack, parse
 
 _MAY_BE_UNREADABLE: Final = re.compile(rb"\\u[dD][89a-fA-F]|\d{19}")
-_SURROGATE: Final = re.compile("[\ud800-\udfff]")
+_SURROGATE: Final = re.compile(r"[\ud800-\udfff]")
 _CONSTANT_TAGS: Final = {None: b"\x7e", False: b"\x79", True: b"\x78"}
 
 

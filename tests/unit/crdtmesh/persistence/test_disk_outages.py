@@ -27,7 +27,7 @@ class Disk:
         self.options = SqliteOptions(directory=folder, node="a", cluster="c", awaits_disk=True)
         self.store = SqliteStore(self.options, lambda seq, error: self.completions.put((seq, error)))
         self.store.open()
-        self.connection = self.store._sqlite._connection
+        self.connection = self.store._backend._connection
 
     def _pause(self, _):
         self.paused.put(None)

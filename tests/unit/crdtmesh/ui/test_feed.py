@@ -45,9 +45,7 @@ async def test_system_that_is_too_large_is_refused_while_one_of_its_keys_is_watc
 
 async def test_id_of_a_message_is_the_cursor_of_its_event():
     async def watch_batch(system, key=None, *, token=""):
-        yield WatchEvent(
-            kind="changed", system=system, key="milk", type_name="GCounter", value=3, token="1", cursor="1~2~1"
-        )
+        yield WatchEvent(kind="changed", system=system, key="milk", type_name="GCounter", value=3, token="1~2~1")
 
     async with contextlib.aclosing(Feed({"a": Source(silent, watch_batch)}).messages(["shop"])) as messages:
         assert b"id: a%2Fshop=1~2~1\n" in b"".join([await anext(messages) for _ in range(3)])
