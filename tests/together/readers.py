@@ -98,7 +98,6 @@ class Readers:
 
     async def get(self, states: States) -> None:
         found = await call_all(self._world, self._any_machine().client, "get")
-        found["takings"] = found["takings"].data.integer  # a CRDT comes as a protobuf message
         compare(states, found | {name: self._declared(found[name]) for name in ACCOUNTS})
 
     async def state_list(self, states: States) -> None:
