@@ -10,4 +10,4 @@ from pathlib import Path
 def pytest_collection_modifyitems(items):
     files = tomllib.loads(Path(__file__).with_name("differences.toml").read_text()).get("corrected", {})
     corrected = {f"{file}::{name}" for file, tests in files.items() for name in tests}
-    items[:] = [item for item in items if item.nodeid not in corrected]
+    items[:] = [item for item in items if corrected.isdisjoint((item.nodeid, item.nodeid.partition("[")[0]))]

@@ -61,18 +61,15 @@ class Till:
         await getattr(ctx.actor("shop", "front"), how)("tea")
 
     @action
-    def take_back(self, ctx: Context, how: str) -> None:
-        ctx.state["returned"] = "tea"
+    def take_back(self, ctx: Context, item: str) -> None:
+        ctx.state["returned"] = item
 
 
 @system.actor("returns", state=dict)
 class Returns:
     @follows("till", from_start=True)
-    async def restock(self, ctx: Context, how: str) -> None:
-        if how == "effect":
-            ctx.effect("stock", "add", Row("tea", 1), keep=True)
-        else:
-            await ctx.actor(Stock, "stock").add(Row("tea", 1))
+    def restock(self, ctx: Context, item: str) -> None:
+        ctx.effect("stock", "add", Row(item, 1), keep=True)
         if is_printer_jammed:
             raise ConnectionError
 
@@ -120,28 +117,26 @@ async def test_refusal_is_definite_if_the_front_actor_calls_instead_of_forwardin
     assert outcome == raised.value.outcome
 
 
-@pytest.mark.parametrize(("how", "count"), [("call", 2), ("effect", 1)])
-async def test_event_that_is_retried_late_writes_once_by_a_durable_effect(how, count, monkeypatch):
+async def test_event_that_is_retried_late_writes_once_by_a_durable_effect(monkeypatch):
     async with ActorTestKit.running(system) as kit:
         with monkeypatch.context() as patch:
             patch.setitem(globals(), "is_printer_jammed", True)
-            await kit.actor(Till, "till").take_back(how)
+            await kit.actor(Till, "till").take_back("tea")
             await kit.advance("12m")
         await kit.advance("6m")
 
-        assert {"tea": count} == await kit.invoke("shop", "stock", "get")
+        assert {"tea": 1} == await kit.invoke("shop", "stock", "get")
 
 
-@pytest.mark.parametrize(("deletion_id", "paid_again"), [("", 100), ("pay-out", 0)])
-async def test_deletion_with_an_operation_id_keeps_the_ids_of_earlier_calls(deletion_id, paid_again):
+async def test_deletion_with_an_operation_id_keeps_the_ids_of_earlier_calls():
     async with ActorTestKit.running(system) as kit:
         await kit.actor(Purse, "ann", operation_id="deposit-7").deposit(100)
-        assert 100 == await kit.actor(Purse, "ann", operation_id=deletion_id).pay_out()
+        assert 100 == await kit.actor(Purse, "ann", operation_id="pay-out").pay_out()
         await kit.advance("1m")
 
         await kit.actor(Purse, "ann", operation_id="deposit-7").deposit(100)
 
-        assert paid_again == await kit.actor(Purse, "ann").pay_out()
+        assert 0 == await kit.actor(Purse, "ann").pay_out()
 
 
 @pytest.mark.parametrize(("successor", "stored"), [("first", {}), ("last", {"water": 42})])

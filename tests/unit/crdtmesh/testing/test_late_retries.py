@@ -62,3 +62,24 @@ async def test_dead_letter_whose_id_was_displaced_runs_only_if_forced(monkeypatc
         await kit.retry_calls("a", force=True)
         await kit.advance("1m")
         assert {"a": 2, "b": 1} == await kit.invoke("shop", "ledger", "get")
+
+
+async def test_retry_after_a_deletion_without_an_operation_id_is_not_applied_again():
+    system = System("shop")
+
+    @system.actor("purse", unnamed=True, state=dict)
+    class Purse:
+        @action
+        def deposit(self, ctx: Context, cents: int) -> None:
+            ctx.state["cents"] = ctx.state.get("cents", 0) + cents
+
+        @action
+        def pay_out(self, ctx: Context) -> int:
+            ctx.delete()
+            return ctx.state.get("cents", 0)
+
+    async with ActorTestKit.running(system) as kit:
+        for paid in (100, 0):
+            await kit.actor(Purse, "ann", operation_id="deposit-7").deposit(100)
+            assert paid == await kit.actor(Purse, "ann").pay_out()
+            await kit.advance("1m")
