@@ -3,7 +3,7 @@
 import pytest
 
 from crdtmesh.persistence import reencryption, row_codec
-from crdtmesh.persistence.base import LogRecord, StateRecord
+from crdtmesh.persistence.base import FORMAT_WRITTEN, LogRecord, StateRecord
 from crdtmesh.persistence.errors import CorruptRecord, StoreFailed, StoreKeyMissing
 from crdtmesh.persistence.row_codec import checksum_of
 from tests.stores.stand import NEW_KEY, OLD_KEY, wait_until
@@ -26,7 +26,7 @@ def test_existing_store_is_encrypted_while_it_is_written_and_keeps_no_old_bytes(
     opened.store.close()
     again = stand.open(keys=NEW_KEY)
     assert [*{row.key: row for row in ROWS + changed}.values(), *LOG] == again.records
-    assert 6 == again.meta.format_version
+    assert FORMAT_WRITTEN == again.meta.format_version
 
 
 def test_interrupted_rotation_needs_both_keys_and_resumes_with_the_remaining_rows(stand, monkeypatch):
