@@ -198,7 +198,7 @@ def test_integers_are_not_booleans_or_floats() -> None:
         [1, 1.0],
         [3, True, 5],
         [5, False, [b"x"]],
-        [5, 4, [b"x"]],
+        [5, 5, [b"x"]],
         [5, 0, []],
     ):
         with pytest.raises(RemoteProtocolError):

@@ -28,6 +28,7 @@ EXTRAS = st.none() | st.builds(
     work=st.just(NO_WORK),  # `work_tagging` puts it into the metadata
     is_paced=st.just(False),  # likewise
     job_seed=st.just(""),  # the host's own node adds it
+    forbids=st.none(),  # the caller's node checks it
 )
 CALLS = st.tuples(
     NUMBERS, ADDRESSES, NAMES, NAMES, st.binary(max_size=16), st.integers(min_value=0, max_value=(1 << 32) - 1), EXTRAS

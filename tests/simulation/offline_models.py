@@ -12,7 +12,6 @@ from typing import Any, NamedTuple
 
 from crdtmesh.sdk import Context, LWWMap, ORSet, System, action
 from crdtmesh.testing import SimulatedCluster
-from crdtmesh.wire.values import plain_from_value
 from tests.unit.crdtmesh.testing.cluster.scenarios import retried
 
 GUIDE = Path(__file__).parents[2] / "docs" / "guides" / "modelling.md"
@@ -39,8 +38,7 @@ async def insist(call: Callable[..., Awaitable[Any]], **arguments: Any) -> Any:
 
 
 async def state_at(desk: Any) -> dict[str, Any]:
-    value = await desk.get()
-    return {} if value is None else plain_from_value(value)[1]
+    return await desk.get() or {}
 
 
 def fields() -> Model:
