@@ -104,6 +104,27 @@ def test_large_messages_for_one_entry_are_applied_in_order() -> None:
     assert [{"l": tuple(range(length))} for length in (6_000, 7_000, 8_000)] == seen
 
 
+def test_queued_large_message_needs_one_turn_in_the_thread_after_its_predecessor() -> None:
+    mesh = Mesh("ab", options=ReplicationOptions(offload_bytes_min=1_000))
+    mesh.connect_all()
+    mesh.update("a", STOCK, increment(1))  # so that b knows the system
+    mesh.drain()
+    for length in range(600, 605):
+        mesh.update("a", DOCUMENT, Operation("set", (["l"], tuple(range(length)))))
+        mesh.drain()
+    first, *queued = come(mesh)
+    for message in queued:
+        read(mesh, message)
+    turns, given = 0, [first]
+    while given:
+        turns += mesh.value("b", DOCUMENT) is not None
+        give_back(mesh, given.pop())
+        given += come(mesh)
+
+    assert {"l": tuple(range(604))} == mesh.value("b", DOCUMENT)
+    assert 4 == len(queued) == turns
+
+
 @pytest.mark.slow
 def test_large_message_that_hits_a_corrupt_row_does_not_affect_later_messages() -> None:
     mesh = Mesh("ab", options=ReplicationOptions(offload_bytes_min=OFFLOAD_BYTES_MIN, checkpoint_log_rows=1))
