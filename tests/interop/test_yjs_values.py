@@ -7,6 +7,7 @@ import re
 import pytest
 
 from crdtmesh.crdts import Y_DOCUMENT, Operation, ReplicaTable, State
+from crdtmesh.crdts.yjs import yjs_copy
 from crdtmesh.crdts.yjs.yjs_copy import Document
 from crdtmesh.crdts.yjs.yjs_merging import merged, state_vector
 from crdtmesh.crdts.yjs.yjs_updates import pack, parse
@@ -58,19 +59,24 @@ def test_connected_new_and_returning_editors_get_the_written_values(histories, r
     assert [content for _, content in histories] * 3 == read_by_yjs(connected + new + returning)
 
 
-def test_editor_that_gets_a_document_in_parts_has_the_written_values(histories, read_by_yjs):
+def in_parts(histories):
+    copies = [Document() for _ in histories]
+    for copy, (updates, _) in zip(copies, histories, strict=True):
+        copy.load(stored(updates))
+    return [copy.missing_in_parts(b"\0", 500) for copy in copies]
+
+
+def test_editor_that_opens_a_large_document_has_the_written_values(histories, read_by_yjs):
+    assert [content for _, content in histories] == read_by_yjs(in_parts(histories))
+
+
+def test_parts_change_nothing_but_half_an_emoji(histories, read_by_yjs, monkeypatch):
     def whole_characters(content):
-        # Yjs itself replaces half of an emoji in an item that has to wait for a later part.
         return re.sub(r"(?<!\\)\\ud[89a-f]\w\w", "\ufffd", content, flags=re.IGNORECASE)
 
-    documents = []
-    for updates, _ in histories:
-        copy = Document()
-        copy.load(stored(updates))
-        documents.append(copy.missing_in_parts(b"\0", 500))
-
+    monkeypatch.setattr(yjs_copy, "has_half_pair", lambda _: False)
     expected = [whole_characters(content) for _, content in histories]
-    assert expected == list(map(whole_characters, read_by_yjs(documents)))
+    assert expected == list(map(whole_characters, read_by_yjs(in_parts(histories))))
 
 
 def test_handler_edits_a_document_and_changes_none_of_its_values(histories, read_by_yjs):

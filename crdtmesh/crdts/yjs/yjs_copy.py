@@ -7,6 +7,7 @@ BigInt or the order of an object's keys, and fails for others.
 from typing import Final
 
 from crdtmesh.crdts.yjs.yjs_merging import clocks, pack_clocks
+from crdtmesh.crdts.yjs.yjs_portable import has_half_pair
 from crdtmesh.crdts.yjs.yjs_segments import ClientItems, Segment, pack_deletions, pack_segments
 from crdtmesh.crdts.yjs.yjs_surrogates import SurrogatePairs
 from crdtmesh.crdts.yjs.yjs_updates import Update, pack, parse
@@ -72,7 +73,11 @@ class Document:
         return pack_segments(self._after(state_vector)) + pack_deletions(self._clients)
 
     def missing_in_parts(self, state_vector: bytes, size_bytes: int) -> list[bytes]:
-        """Like `missing`, as updates of about `size_bytes`. A single value is not split, nor are the deletions."""
+        """Like `missing`, as updates of about `size_bytes`. A single value is not split, nor are the deletions.
+
+        Yjs re-encodes an item that has to wait for a later part, which replaces half of an emoji in an embed or a
+        format. A document that has one is therefore not split.
+        """
         parts: list[dict[int, list[Segment]]] = [{}]
         size = 0
         for client, segments in self._after(state_vector).items():
@@ -83,7 +88,8 @@ class Document:
                 parts[-1].setdefault(client, []).append(segment)
                 size += len(segment.blocks)
         last = pack_segments(parts.pop()) + pack_deletions(self._clients)
-        return [*[pack_segments(part) + _NO_DELETIONS for part in parts], last]
+        updates = [*[pack_segments(part) + _NO_DELETIONS for part in parts], last]
+        return [self.missing(state_vector)] if parts and any(map(has_half_pair, updates)) else updates
 
     def _after(self, state_vector: bytes) -> dict[int, list[Segment]]:
         known = clocks(state_vector)
