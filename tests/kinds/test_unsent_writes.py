@@ -99,23 +99,30 @@ def test_forced_leave_accepts_the_loss_and_logs_it(warned):
     simulate(scenario, system)
 
 
+async def lose_peers_during_the_drain(cluster):
+    """Lets n3 leave, isolates it in its drain, and writes there. Returns the pending `leave`."""
+    drain, is_draining = Node.drain, asyncio.Event()
+
+    async def slowly(node, **options):
+        if not node.is_draining:
+            is_draining.set()
+            await asyncio.sleep(3)
+        await drain(node, **options)
+
+    with mock.patch.object(Node, "drain", slowly):
+        leaving = asyncio.ensure_future(cluster.client("n3", timeout=600).leave())
+        await cluster.until(is_draining.is_set)
+    cluster.partition("n3")
+    await WRITES["entry"](cluster.client("n3"))
+    return leaving
+
+
 def test_node_stays_a_member_if_its_peers_are_lost_during_the_drain():
     async def scenario(cluster):
-        drain = Node.drain
-
-        async def lose_peers(node, **options):
-            if not node.is_draining:
-                is_draining.set()
-                await asyncio.sleep(3)
-            await drain(node, **options)
-
-        is_draining = asyncio.Event()
         node = cluster.latest["n3"]
-        with mock.patch.object(Node, "drain", lose_peers), mock.patch.object(node, "request_stop") as request_stop:
-            leaving = asyncio.ensure_future(leave(cluster, "n3"))
-            await cluster.until(is_draining.is_set)
-            cluster.partition("n3")
-            await WRITES["entry"](cluster.client("n3"))
+        with mock.patch.object(node, "request_stop") as request_stop:
+            leaving = await lose_peers_during_the_drain(cluster)
+            await cluster.until(leaving.done)
             with pytest.raises(InvalidRequest, match="remains a member"):
                 await leaving
         assert "remains a member" in node.failure
@@ -124,6 +131,22 @@ def test_node_stays_a_member_if_its_peers_are_lost_during_the_drain():
         await cluster.recover()
         await cluster.wait(10)
         assert 1 == await cluster.client("n1").counter("shop", "sales").get()
+
+    simulate(scenario, system)
+
+
+def test_node_with_ephemeral_storage_waits_for_a_peer_that_was_lost_during_the_drain(warned):
+    async def scenario(cluster):
+        with mock.patch.object(cluster.latest["n3"], "_would_lose_store", return_value=True):
+            leaving = await lose_peers_during_the_drain(cluster)
+            await cluster.wait(120)
+            assert not leaving.done()
+            cluster.heal()
+            await cluster.until(leaving.done)
+            await leaving
+        await cluster.retire("n3")
+        assert 1 == await cluster.client("n1").counter("shop", "sales").get()
+        assert 0 == warned()
 
     simulate(scenario, system)
 

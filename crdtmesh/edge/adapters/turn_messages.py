@@ -15,7 +15,7 @@ from typing import Final
 
 from google.protobuf.message import DecodeError
 
-from crdtmesh.common.call_metadata import STATE_VALUE
+from crdtmesh.common.call_metadata import STATE_VALUE, excess_of
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import CrdtError, InvalidOperation
 from crdtmesh.edge.adapters.invocations import has_delay, invocation_from, payload_from, templates_of
@@ -214,13 +214,15 @@ def workflow_from(
         is_exact: see `invocation_from`.
 
     Raises:
-        BadAnswer: the workflow has too many effects.
+        BadAnswer: the workflow has too many effects, or one has too much metadata.
     """
     if len(workflow.effects) > EFFECTS_MAX:
         raise BadAnswer(f"at most {EFFECTS_MAX} effects an answer expected, got {len(workflow.effects)}")
     effects = []
     for effect in workflow.effects:
         request = effect.request
+        if excess := excess_of(len(request.metadata)):
+            raise BadAnswer(excess)
         start_ms = delay_start_ms if delay_start_ms > wall_ms and has_delay(request) else wall_ms
         effects.append(invocation_from(request, system=system, wall_ms=start_ms, is_exact=is_exact))
     sent = workflow.broadcast

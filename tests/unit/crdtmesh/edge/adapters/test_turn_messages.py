@@ -218,6 +218,17 @@ def test_a_forward_keeps_its_template() -> None:
     assert Route(RouteKind.FORWARD, "printer-2", "print", ("printer",)) == decoded(answer)[2].workflow.route
 
 
+def test_effect_has_the_same_limit_of_metadata_as_a_call() -> None:
+    answer = answered()
+    metadata = answer.workflow.effects.add().request.metadata
+    metadata.update(dict.fromkeys(map(str, range(1_024)), ""))
+    assert 1_024 == len(decoded(answer)[2].workflow.effects[0].metadata)
+    metadata["more"] = ""
+
+    with pytest.raises(BadAnswer, match="at most 1024 keys expected, got 1025"):
+        decoded(answer)
+
+
 def test_too_many_effects_are_refused() -> None:
     answer = answered()
     for _ in range(EFFECTS_MAX + 1):

@@ -1,14 +1,16 @@
 """One node whose clock is far ahead removes no entry, and a node without a majority still removes expired ones."""
 
+from dataclasses import dataclass
+from datetime import timedelta
+
 import pytest
 
-from crdtmesh.sdk import System
+from crdtmesh.sdk import Context, PNCounter, System, action
 from crdtmesh.testing import simulated
 
-# The nodes have no hosts, which would keep them reading the voters' clocks.
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore:no handler or program ran")]
 
-NO_ACTORS = System("shop")
+NO_ACTORS = System("shop")  # hosts would keep their nodes reading the voters' clocks
 
 
 async def isolated_for_a_day(cluster):
@@ -42,6 +44,58 @@ def test_entry_outlives_one_fast_clock(story):
         await cluster.recover()
         await cluster.advance("1m")
         assert 2 == (await cart.get()).get("milk")
+
+    run()
+
+
+@dataclass
+class Stock:
+    count: int = 0
+
+
+def shop():
+    system = System("shop")
+
+    class Adding:
+        @action
+        def add(self, ctx: Context[Stock]) -> int:
+            ctx.state.count += 1
+            return ctx.state.count
+
+    system.actor("basket", state=Stock, unnamed=True, ttl="30d")(type("Basket", (Adding,), {}))
+    system.actor("ledger", state=Stock, history="30d")(type("Ledger", (Adding,), {}))
+
+    @system.actor("fees", state=PNCounter)
+    class Fees:
+        @action
+        def charge(self, ctx: Context[PNCounter]) -> None:
+            ctx.state.increment(1)
+
+    return system
+
+
+def test_fast_clock_without_a_majority_ends_no_instance_history_or_operation_id_and_claims_no_occurrence():
+    @simulated(shop(), seeds=1)
+    async def run(cluster):
+        client = cluster.client("n3")
+        await client.invoke("shop", "ann", "add", parent="basket")
+        await client.invoke("shop", "ledger", "add")
+        due = cluster.now + timedelta(days=20)
+        await client.schedule("shop", "fees", "charge", cron=f"0 0 {due.day} {due.month} *", zone="UTC")
+        cluster.partition("n3")
+        sales = client.counter("shop", "sales")
+        await sales.increment(1, operation_id="sale-1")
+        cluster.skew("n3", "40d")
+        await cluster.advance("5m")
+        await sales.increment(1, operation_id="sale-1")
+        await cluster.advance("5m")
+        await cluster.recover()
+        await cluster.advance("1m")
+
+        assert 1 == await sales.get()
+        assert 2 == await client.invoke("shop", "ann", "add", parent="basket")
+        assert 1 == len([event async for event in client.history("shop", "ledger")])
+        assert 0 == await client.counter("shop", "fees").get()
 
     run()
 
