@@ -1,6 +1,6 @@
 /** The option `concurrent`, which lets the calls of a stateless actor overlap. */
 
-import type { ActorOptions, Hosted } from './actors.js'
+import type { ActorOptions, Declaration } from './declaration.js'
 
 const CONCURRENT_DEFAULT = 256
 const CONCURRENT_MAX = 4_096
@@ -13,6 +13,6 @@ export function concurrencyOf({ concurrent = false }: ActorOptions): number {
 }
 
 /** Whether a call of an action runs beside the actor's other calls. */
-export function overlaps(hosted: Hosted | undefined, action: string): boolean {
+export function overlaps(hosted: Declaration | undefined, action: string): boolean {
   return Boolean(hosted?.options.concurrent) && !hosted?.options.inOrder?.includes(action)
 }

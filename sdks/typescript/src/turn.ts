@@ -1,9 +1,9 @@
 /** The context of a turn, and the effects that its handler requests, as Spawn's messages. */
 
 import { create } from '@bufbuild/protobuf'
-import type { Hosted } from './actors.js'
 import { identityOf } from './as-given.js'
 import type { AttemptStart } from './call-ids.js'
+import type { Declaration } from './declaration.js'
 import { checkDeletion } from './deletion.js'
 import { failureOf, type MeshError } from './errors.js'
 import { type ActorName, fullName } from './handles.js'
@@ -62,7 +62,7 @@ export class Turn {
   /** The actor that called, such as `shop/cart`; `undefined` if none did. */
   readonly caller: string | undefined
   /** For the host: the declaration of the actor that runs. */
-  hosted: Hosted | undefined
+  hosted: Declaration | undefined
   #workflow: Workflow | undefined
   #deletesInstance = false
   #kept: { keepsBroadcast: boolean; answers: string } | undefined
