@@ -30,7 +30,7 @@ _SCHEDULED: Final = "/proc/self/schedstat"
 
 def _beating() -> asyncio.AbstractEventLoop:
     """Creates the node's loop with a continuously repeating timer that detects stalls."""
-    loop = (_usual() or asyncio.new_event_loop)()
+    loop = _usual()()
     with Path(os.environ[VARIABLE]).open("r+b") as file:
         longest = mmap.mmap(file.fileno(), FIGURE.size)
     scheduled = os.open(_SCHEDULED, os.O_RDONLY)

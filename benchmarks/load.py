@@ -215,11 +215,9 @@ def run_client(main: Callable[[Job], Coroutine[Any, Any, Sample]]) -> None:
 
 
 def run_loop(main: Coroutine[Any, Any, T]) -> T:
-    """Runs `main` on the loop that `crdtmesh up` would use: uvloop when it is installed."""
-    try:
-        import uvloop
-    except ImportError:
-        return asyncio.run(main)
+    """Runs `main` on uvloop, as `crdtmesh up` does."""
+    import uvloop
+
     result: T = uvloop.run(main)
     return result
 

@@ -16,10 +16,10 @@ from typing import Final
 
 ROOT: Final = Path(__file__).resolve().parents[1]
 
-EXTRAS: Final = ("otel", "testing", "text", "uvloop")
+EXTRAS: Final = ("otel", "testing", "text")
 
 # What the tests themselves import.
-TOOLS: Final = ("pytest", "pytest-asyncio", "pytest-xdist", "psutil", "PyYAML")
+TOOLS: Final = ("pytest", "pytest-asyncio", "pytest-xdist", "PyYAML")
 
 TESTS: Final = (
     "tests/unit/crdtmesh/crdts/yjs/test_text.py",

@@ -85,7 +85,7 @@ def test_user_function_call_survives_a_stall_while_connecting(
             port = server.sockets[0].getsockname()[1]
             function = client.UserFunction(Target("127.0.0.1", port, ("127.0.0.1",)))
             assert b"ok" == (await function.post(b"x")).body
-            function.close()
+            await function.close()
 
     with asyncio.Runner(loop_factory=new_loop) as runner:
         runner.run(scenario())

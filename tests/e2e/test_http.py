@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import signal
 import stat
+import string
 from collections.abc import AsyncIterator
 from pathlib import Path
 
@@ -88,6 +89,17 @@ async def test_unix_socket_serves_the_same_api(nodes: Nodes) -> None:
         assert 200 == (await register(node.http_socket, headers={"Host": "spawn.sock"})).status
         assert OK == await status(node.http_socket)
         assert 0o600 == stat.S_IMODE(Path(node.http_socket).stat().st_mode)
+
+
+async def test_spawn_routes_accept_names_that_are_not_escaped(nodes: Nodes) -> None:
+    async with function() as here:
+        node = await nodes.start("a", "--user-function-port", str(here.server.port))
+        assert 200 == (await register(node.http)).status
+
+        # In a URL, `?` and `#` end the path.
+        for name in (*sorted(set(string.punctuation) - set("?#")), "..", "a//b", "%zz", "100%FC", "%00"):
+            for path in (f"/api/v1/system/{name}/actors/a/invoke", f"/api/v1/system/s/actors/{name}/invoke"):
+                assert 200 == (await send(node.http, post(path, BODY, dict(NODE.headers)))).status, path
 
 
 async def test_several_user_functions_share_one_node(nodes: Nodes) -> None:

@@ -31,8 +31,8 @@ from crdtmesh.cli.actors.templates import (
 from crdtmesh.cli.support.options import format_option
 from crdtmesh.errors import ConfigError
 
-# The first compiles the contract, and the second has the classes of the files that it imports.
-_CONTRACT_TOOLS: Final = ("grpcio-tools", "googleapis-common-protos")
+# It has the classes of the files that the contract imports.
+_COMMON_PROTOS: Final = "googleapis-common-protos"
 
 # The template of each file.
 _PYTHON_TEMPLATES: Final = {
@@ -139,7 +139,7 @@ def _contract_project(name: str) -> Project:
         flags=contract_flags(name, "protos"),
         deployed_flags=contract_flags(name, deployed),
         variables=f" CRDTMESH_SYSTEM={name} \\\n    CRDTMESH_PROTOS={deployed}",
-        dependencies="".join(f', "{each}"' for each in _CONTRACT_TOOLS),
+        dependencies=f', "{_COMMON_PROTOS}"',
         readme_part=text_of("contract/README.part.in", name=name, package=package),
         pyproject_part=text_of("contract/pyproject.part.in", name=name),
     )
@@ -169,13 +169,13 @@ def _classes(contract: bytes) -> dict[Path, str]:
     """Returns what `crdtmesh classes` writes into the project's package.
 
     Raises:
-        ConfigError: a tool is missing that the project's node needs too.
+        ConfigError: a package is missing that the project's node needs too.
     """
     from crdtmesh.edge.contracts.proto_files import read_protos
     from crdtmesh.edge.contracts.python_classes import generated
 
-    if missing := [name for name in _CONTRACT_TOOLS if not any(metadata.distributions(name=name))]:
-        raise ConfigError(f"--contract needs further packages: pip install {' '.join(missing)}")
+    if not any(metadata.distributions(name=_COMMON_PROTOS)):
+        raise ConfigError(f"--contract needs a further package: pip install {_COMMON_PROTOS}")
     with tempfile.TemporaryDirectory() as folder:
         Path(folder, Path(CONTRACT_FILE).name).write_bytes(contract)
         return generated(read_protos(Path(folder)), is_package=True)

@@ -149,13 +149,12 @@ class HttpHosts:
                 # The registration holds until the node restarts; then the SDK has to register again.
                 logs.event(_LOG, logging.WARNING, "registrations.not_written", reason=str(error.strerror))
 
-    def close(self) -> None:
+    async def close(self) -> None:
         """Closes all hosts."""
         if self._resolving is not None:
             self._resolving.cancel()
-        for host in self._hosts.values():
-            host.close()
-        self._hosts.clear()
+        hosts, self._hosts = self._hosts, {}
+        await asyncio.gather(*(host.close() for host in hosts.values()))
 
 
 def _split(callback: str) -> tuple[str, int]:

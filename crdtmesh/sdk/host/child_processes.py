@@ -61,7 +61,6 @@ class ChildProcesses:
                 stdin=reader,
                 stdout=subprocess.DEVNULL,
                 stderr=subprocess.DEVNULL,
-                cwd="/",
                 start_new_session=True,
             )
         finally:

@@ -68,7 +68,7 @@ def test_refusal_changes_nothing(tmp_path: Path, typed: str, message: str) -> No
 def test_python_contract_is_refused_without_its_tools(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sdk_copies.metadata, "distributions", lambda name: [])
     ran = CliRunner().invoke(command, [str(tmp_path / "inn"), "--contract"])
-    assert "pip install grpcio-tools googleapis" in str(ran.exception)
+    assert "pip install googleapis" in str(ran.exception)
     assert [] == [*tmp_path.iterdir()]
 
 

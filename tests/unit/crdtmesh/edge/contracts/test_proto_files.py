@@ -31,6 +31,20 @@ def test_googles_common_files_are_found_where_their_package_is_installed(tmp_pat
     assert ["google/type/date.proto", "shop.proto"] == [file.name for file in read_protos(tmp_path).file]
 
 
+@pytest.mark.slow
+def test_protoc_imports_neither_the_python_files_of_the_contract_nor_setuptools(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    # The container image has no setuptools, although grpcio-tools declares it.
+    for path in ("protos/random.py", "protos/grpc_tools.py", "path/setuptools.py", "path/pkg_resources.py"):
+        (tmp_path / path).parent.mkdir(exist_ok=True)
+        (tmp_path / path).write_text("raise SystemExit(__file__)")
+    (tmp_path / "protos/shop.proto").write_text('syntax = "proto3"; message Crate {}')
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path / "path"))
+
+    assert ["shop.proto"] == [file.name for file in read_protos(tmp_path / "protos").file]
+
+
 def test_missing_google_package_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     found = importlib.util.find_spec
     monkeypatch.setattr(importlib.util, "find_spec", lambda name: None if name == "google.type" else found(name))

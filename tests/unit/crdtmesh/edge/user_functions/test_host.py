@@ -103,7 +103,7 @@ async def test_call_cancelled_within_its_batch_is_not_made() -> None:
         await asyncio.sleep(0)
     assert ["cancelled"] == outcomes
     assert [(7, ErrorCode.HOST_LOST)] == [(failure.id, failure.code) for failure in engine.failures]
-    host.close()
+    await host.close()
 
 
 async def until(condition: Callable[[], bool]) -> None:
@@ -131,7 +131,7 @@ async def test_a_user_function_that_is_back_before_its_last_turn_has_ended_stays
     await until(lambda: [3, 1] == engine.answered)
     await asyncio.sleep(0)
     assert engine.is_offered
-    host.close()
+    await host.close()
     function.stop()
     await until(lambda: not function.connections)
 
@@ -160,7 +160,7 @@ async def test_large_state_is_encoded_for_a_user_function_in_a_thread() -> None:
 
     assert 1 == len(entry.readers)
     assert threading.get_ident() not in entry.readers
-    host.close()
+    await host.close()
     function.stop()
 
 
@@ -185,6 +185,6 @@ async def test_restored_actors_are_offered_again_after_a_refused_registration() 
         host.offer(target, [invalid])
     await until(lambda: engine.is_offered)
     assert [[restored], [restored]] == offers
-    host.close()
+    await host.close()
     function.stop()
     await until(lambda: not function.connections)

@@ -56,5 +56,5 @@ async def test_unresolvable_user_function_is_called_once_its_name_resolves(
     assert not node.is_offered
     has_names.set()
     await until(lambda: node.is_offered)
-    found.close()
+    await found.close()
     function.stop()

@@ -43,6 +43,11 @@ class A:
         return OWN_NODE
 
     @action
+    async def run_program(self, ctx: Context) -> str:
+        process = await asyncio.create_subprocess_exec("true", process_group=0)  # uvloop lacks this option
+        return f"exited with {await process.wait()}"
+
+    @action
     def block(self, ctx: Context) -> None:
         time.sleep(60)
 
@@ -88,6 +93,22 @@ async def test_actors_are_told_where_their_node_is(node: Node, tmp_path: Path, m
     process.terminate()
     stream.close()
     await process.communicate()
+
+
+@pytest.mark.slow
+async def test_handler_may_use_all_of_asyncio(node: Node, tmp_path: Path) -> None:
+    process = await start(tmp_path, "--endpoint", node.address)
+    stream, _ = await node.accept_host()
+    actor = pb.Binding(handle=1, actor=actor_pb2.ActorId(system="s", name="a"))
+    action = pb.Binding(handle=1, action="run_program")
+    await stream.send(pb.TurnBatch(bindings=[actor, action], turn=[1], actor=[1], action=[1]))
+
+    answer = await stream.next()
+
+    process.terminate()
+    stream.close()
+    await process.communicate()
+    assert "exited with 0" in str(answer)
 
 
 @pytest.mark.slow
