@@ -67,7 +67,9 @@ class Hooks:
     """Callbacks through which the engine notifies its node.
 
     Attributes:
-        changed: an entry changed.
+        changed: an entry changed. Of the entries that a large shard transfer adds, it may get only the first of each
+            type, those of `_mesh` that are not records of instances, and those of `row_types`.
+        row_types: the types of which `changed` needs every transferred entry.
         caught_up: this node has applied all replication events that a peer had for one actor system.
         reconciled: this node has applied all events, of every system, that a peer had when this node connected.
         offers_changed: the set of actors that this node offers has changed.
@@ -82,6 +84,7 @@ class Hooks:
     """
 
     changed: Callable[[EntryKey], None] = lambda key: None
+    row_types: set[str] = field(default_factory=set)
     caught_up: Callable[[str], None] = lambda system: None
     reconciled: Callable[[], None] = lambda: None
     offers_changed: Callable[[], None] = lambda: None

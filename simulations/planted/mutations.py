@@ -12,6 +12,7 @@ from concurrent.futures import ProcessPoolExecutor, as_completed
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
+from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.testing.cluster.world.scheduler import SeedStreams
 from simulations.planted.actors import PLANTED as PLANTED_ACTORS
 from simulations.planted.agreement import PLANTED as PLANTED_AGREEMENT
@@ -113,7 +114,10 @@ def run_focused(seed: int, focus: Focus) -> RunResult:
     """Runs a short random plan that is biased towards the bug's situation, and returns the result."""
     plan = draw_plan(seed, SeedStreams(seed), seconds=SECONDS, nodes=NODES)
     # Black-box clients run only for the bugs that need them.
-    return execute(focus(replace(plan, blackbox=None)))
+    plan = replace(plan, blackbox=None)
+    # So do early blocks of rows, because they bypass the code that has the bugs of other repairs.
+    replication = replace(plan.replication, repair_rows_min=ReplicationOptions().repair_rows_min)
+    return execute(focus(replace(plan, replication=replication)))
 
 
 def catch(planted: Planted, *, first: int | None = None) -> tuple[int | None, str]:

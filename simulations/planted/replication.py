@@ -22,6 +22,7 @@ from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.quorum import coordinator, writes
 from crdtmesh.replication.replay import Replay
+from crdtmesh.replication.state.divergence import Divergence
 from crdtmesh.replication.state.entry import Entry
 from crdtmesh.replication.state.expiry import Expiry
 from crdtmesh.replication.state.own_dots import OwnDots
@@ -108,6 +109,11 @@ def mark_unapplied_events_as_applied(patch: Patch) -> None:
 
     original = RepairSession._own_dots
     patch.setattr(RepairSession, "_own_dots", own_dots)
+
+
+def keep_rows_that_have_diverged(patch: Patch) -> None:
+    """Violates: a peer's row replaces an entry only if that peer has applied all of the entry's events."""
+    patch.setattr(Divergence, "of", lambda self, shard, session, theirs: set())
 
 
 def repair_on_the_base_of_the_first_chunk(patch: Patch) -> None:
@@ -390,6 +396,21 @@ def many_losses(plan: RunPlan) -> RunPlan:
     return replace(plan, workload=workload, payload_loss=loss, replication=replication)
 
 
+def many_rows(plan: RunPlan) -> RunPlan:
+    """Biases a run to partitions in which both sides change sets that stay small enough to be repaired as rows."""
+    workload = WorkloadPlan(
+        clients=6, think_ns_mean=200 * MILLISECOND_NS, keys=16, elements=0, stickiness=0.0, mix=(("ORSet", 1.0),)
+    )
+    return RunPlan(
+        seed=plan.seed,
+        nodes=plan.nodes,
+        faulty_ns=plan.faulty_ns,
+        workload=workload,
+        faults=FaultPlan(partitions=4, partition_ns_max=5 * SECOND_NS),
+        replication=ReplicationOptions(repair_rows_min=1),
+    )
+
+
 def many_chunks(plan: RunPlan) -> RunPlan:
     """Biases a run to lossy links, and repairs with one entry per message while many entries change."""
     plan = many_losses(plan)
@@ -455,6 +476,7 @@ PLANTED: Sequence[Planted] = (
     Planted(forget_to_log_what_may_wait, many_brief),
     Planted(forget_to_log_what_peers_send, many_crashes, first=4),
     Planted(guess_the_model_of_a_push, many_losses, first=2),
+    Planted(keep_rows_that_have_diverged, many_rows),
     Planted(keep_the_lesser_sum),
     Planted(keep_what_was_removed_before_a_handover, scenario="removed_before_a_handover"),
     Planted(leave_the_last_word_to_an_earlier_run, scenario="announced_with_a_clock_ahead"),

@@ -120,7 +120,12 @@ def draw_plan(seed: int, streams: SeedStreams, *, seconds: float, nodes: int | N
         window_max=rng.choice((1, 4, 64)),
         hostile=_hostile(rng) if rng.random() < HOSTILE_RUNS else None,
         stays_down=rng.random() < 0.2,
-        replication=replace(_replication(rng, plan.nodes), durability_rules=_durability(later)),
+        replication=replace(
+            _replication(rng, plan.nodes),
+            durability_rules=_durability(later),
+            # A run has few keys, so it would seldom reach the default.
+            repair_rows_min=streams.stream("plan", "repair_rows_min").choice((1, 1, 2, 4, 32)),
+        ),
     )
 
 

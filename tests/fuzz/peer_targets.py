@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import zlib
 from contextlib import suppress
 from dataclasses import replace
 from random import Random
@@ -9,6 +10,7 @@ from typing import Final
 
 from zeroconf.asyncio import AsyncServiceInfo
 
+from crdtmesh.crdts.core.scalars import pack_flat, pack_header, unpack_message
 from crdtmesh.crdts.errors import CodecError
 from crdtmesh.links.errors import CloseReason
 from crdtmesh.links.frames import Channel, FrameEncoder
@@ -19,7 +21,10 @@ from crdtmesh.node.mesh_tag import MeshTag
 from crdtmesh.node.mesh_tag import decode as decode_tag
 from crdtmesh.replication.ended_runs import admission
 from crdtmesh.replication.ended_runs.ledger import FoldRecord, Seal
-from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.messages import Kind, open_message
+from crdtmesh.replication.options import ReplicationOptions
+from crdtmesh.replication.outputs import EntryKey, SendTo
+from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.durable.call_list import Selection
 from crdtmesh.runtime.durable.call_positions import START, parse_token
@@ -46,7 +51,7 @@ from gossip.streams import encode_for_stream
 from gossip.swim import Swim
 from tests.fuzz.engine import Target
 from tests.unit.crdtmesh.replication.ended_runs.aged import aged, compact
-from tests.unit.crdtmesh.replication.mesh import LIST, Mesh, add, remove
+from tests.unit.crdtmesh.replication.mesh import LIST, Mesh, add, kind_of, remove
 
 HOME: Final = Endpoint("10.0.0.1", 7946)
 AWAY: Final = Endpoint("10.0.0.9", 7946)
@@ -165,7 +170,42 @@ def _replications() -> list[bytes]:
                 payloads.append(message.payload)
                 mesh.deliver(name, message)
         mesh.advance(2)
-    return payloads
+    return [*payloads, _awaiting_rows()[1].payload]
+
+
+def _awaiting_rows() -> tuple[Mesh, SendTo]:
+    """Returns a mesh, and an undelivered block of rows from "a" to "b"."""
+    mesh = Mesh("ab", options=ReplicationOptions(repair_rows_min=1))
+    mesh.connect_all()
+    mesh.update("a", LIST, add("milk"))
+    mesh.drain()
+    mesh.disconnect("a", "b")
+    mesh["a"].replica.apply(Update(LIST, [add("eggs")], ttl_ms=1_000, operation_id="id"), wall_ms=mesh.wall_ms)
+    mesh.update("b", LIST, add("bread"))
+    mesh.connect("a", "b")
+    while True:
+        for name in "ab":
+            mesh[name].sync()
+            for message in mesh.take_sent(name):
+                if kind_of(message) is Kind.REPAIR:
+                    return mesh, message
+                mesh.deliver(name, message)
+
+
+def _row_block(data: bytes) -> None:
+    """Takes the uncompressed part of a block, because a mutated compressed part would only fail its checksum."""
+    mesh, message = _awaiting_rows()
+    body = open_message(message.payload[1:]).body
+    items = [*unpack_message(body)[:-1], zlib.compress(data)]
+    mesh.deliver("a", SendTo("b", message.payload[: -len(body)] + pack_header(len(items)) + pack_flat(items)))
+    mesh["b"].sync()
+    mesh.advance()
+    mesh.restart("b")
+    mesh.digests("b")
+
+
+def _row_blocks() -> list[bytes]:
+    return [zlib.decompress(unpack_message(open_message(_awaiting_rows()[1].payload[1:]).body)[-1])]
 
 
 def _peer_calls(data: bytes) -> None:
@@ -252,6 +292,7 @@ TARGETS: Final = (
         lambda: [START.token().encode()],
         lambda data: parse_token(data.decode("utf-8", "replace")),
     ),
+    Target("row_block", ("crdtmesh.replication.state.row",), _row_blocks, _row_block),
     Target("mdns_aliases", ("gossip.discovery.mdns",), lambda: [b"10.0.0.2,fd00::2"], _mdns_aliases),
     Target("peer_calls", ("crdtmesh.runtime.routing.peer_codec",), _peer_call_seeds, _peer_calls),
     Target(

@@ -40,11 +40,13 @@ class History:
         seed: determines all random draws.
         crashes: the weight of crashes among the steps. Updates have the weight 10.
         steps: the number of steps.
+        options: further `ReplicationOptions`.
     """
 
     seed: int
     crashes: float = 1.0
     steps: int = 60
+    options: dict[str, int] = field(default_factory=dict)
     done: list[Done] = field(default_factory=list)
     handovers: int = 0
 
@@ -65,6 +67,7 @@ class History:
                 trim_runs_min=1,
                 trim_interval_ns=rng.choice((SECOND_NS, 3600 * SECOND_NS)),
                 audit_interval_ns=3 * SECOND_NS,
+                **self.options,
             ),
         )
         self.has_lost_a_disk = False

@@ -514,11 +514,17 @@ def _read_context(items: list[Any], used: int) -> tuple[Any, ...] | None:
 
 @pytest.mark.parametrize("valid", [[0], [2, 0, 0, 4, 1, 1, 0, 0, 0], [3, 1, 0, 2, 1, 0, 0, 0, 0, 2, 0, 7, 0]])
 @pytest.mark.parametrize("used", [0, 3])
-def test_fast_path_for_single_intervals_agrees_with_the_general_reader(valid, used, monkeypatch) -> None:
+def test_reader_accepts_only_the_contexts_that_the_writer_writes(valid, used) -> None:
     others = (-1, 0, 1, 2, 3, N_MAX - 5, N_MAX - 1, N_MAX, 2**64 - 1, True, False, 0.0, "x", None)
     cases = [valid, *(valid[:at] for at in range(len(valid)))]
     cases += [[*valid[:at], other, *valid[at + 1 :]] for at in range(len(valid)) for other in others]
-    fast = [_read_context(items, used) for items in cases]
-    monkeypatch.setattr(Reader, "_context_of_single_intervals", lambda _: None)
-    assert [_read_context(items, used) for items in cases] == fast
-    assert used == 0 or any(fast)
+    table = ReplicaTable()
+    replicas = [table.intern(letter * 16) for letter in (b"b", b"a", b"c")]
+    accepted = [(items, read) for items in cases if (read := _read_context(items, used)) is not None]
+    for items, (bounds, _, _, end, _) in accepted:
+        writer = Writer(table)
+        for replica in replicas[:used]:
+            writer.place(replica)
+        writer.context(CausalContext.of_bounds(table, bounds))
+        assert msgpack.packb(items[: end - 2]) == msgpack.packb(msgpack.unpackb(writer.finish())[2:])
+    assert used == 0 or accepted

@@ -7,35 +7,13 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from crdtmesh.crdts import registry
-from crdtmesh.crdts.core.clock import HybridClock
-from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.replication import messages
 from crdtmesh.replication.anti_entropy.repair_session import RepairSession
-from crdtmesh.replication.state.events import EntryName, Event, KeyDelta
-from crdtmesh.replication.state.shard import Shard
 from crdtmesh.replication.state.unknown_types import canonical
-from tests.property.strategies import World, worlds
+from tests.property.shards import events_of, shard_of
+from tests.property.strategies import worlds
 
 EXAMPLES = settings.get_profile(settings.get_current_profile_name()).max_examples
-
-
-def events_of(world: World) -> list[Event]:
-    """Converts a world's deltas to events. Each event owns the dots that no earlier delta contains."""
-    name = EntryName("key", world.data_type.name)
-    seen = CausalContext(world.table)
-    events = []
-    for delta in world.deltas:
-        [(first, last)] = delta.context.difference(seen).intervals()
-        seen.update(delta.context)
-        events.append(Event(first, last, (KeyDelta(name, world.data_type, delta),)))
-    return events
-
-
-def shard_of(world: World, replica_id: bytes, events: list[Event]) -> Shard:
-    shard = Shard("shop", HybridClock(replica_id), table=world.table)
-    for event in events:
-        shard.apply_event(event)
-    return shard
 
 
 @pytest.mark.parametrize("name", registry.names())

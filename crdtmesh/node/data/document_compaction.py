@@ -117,4 +117,5 @@ def start(engine: Engine, node: str, placement_key: bytes) -> Callable[[], None]
         rewriting.changed(key)
 
     engine.hooks.changed = changed
+    engine.hooks.row_types.add(DOCUMENT_TYPE)
     return rewriting.close

@@ -17,6 +17,9 @@ class Gate(Protocol):
 
     is_latched: bool
 
+    def latch(self) -> None:
+        """Opens the gate permanently, and raises the store's format with the next disk write."""
+
     def refusal(self, feature: str) -> str | None:
         """Returns why a request for `feature` is refused. Otherwise latches the gate, and returns None."""
 

@@ -103,7 +103,7 @@ class Fingerprints:
                 self._marks_left = BUCKETS + len(self._unhashed)
 
     def added(self, numbers: Iterable[int]) -> None:
-        """Marks entries to be hashed that a shard transfer has added as encoded rows."""
+        """Marks entries to be hashed that a shard transfer or a repair has stored as encoded rows."""
         self._unhashed += numbers
 
     def forget(self, entry: Entry) -> None:

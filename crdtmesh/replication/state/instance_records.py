@@ -11,15 +11,23 @@ from typing import Final
 from crdtmesh.common.entry_keys import NAMESAKE_PREFIX, SPAWNED_PREFIX
 from crdtmesh.replication.state.entry import Entry
 from crdtmesh.replication.state.entry_table import EntryTable
+from crdtmesh.replication.state.named_rows import RowBatch
 from crdtmesh.replication.state.operation_ids import SEPARATOR
 from crdtmesh.replication.state.sorted_keys import SortedKeys
 
 RECORD_PREFIXES: Final = (SPAWNED_PREFIX, NAMESAKE_PREFIX)
 
+_PREFIX_BYTES: Final = tuple(prefix.encode() for prefix in RECORD_PREFIXES)
+
 _TYPE: Final = "FWWRegister"
 
 # Records that one step decodes, which takes a few milliseconds.
 _RECORDS_PER_STEP: Final = 256
+
+
+def all_but_records(batch: RowBatch) -> list[bytes]:
+    """Returns the keys in a batch of `_mesh` that are not records of instances."""
+    return [key for key in batch.rows if batch.type_name != _TYPE or not key.startswith(_PREFIX_BYTES)]
 
 
 class InstanceRecords:

@@ -9,7 +9,33 @@ from typing import Final
 
 from crdtmesh.replication.state.events import EntryName
 from crdtmesh.replication.state.operation_ids import SEPARATOR
-from crdtmesh.replication.state.rows import name_in
+from crdtmesh.replication.state.rows import has_one_dot, name_in
+
+
+class RowBatch:
+    """Entries of one type that a large shard transfer has added. They are new here, not empty, and no companions.
+
+    A restart announces none of its stored entries, so a transfer announces only those that some component wants. Each
+    component that handles `Changed` selects them with a method `wanted_rows`, which must not decode them.
+
+    Attributes:
+        rows: the rows, by UTF-8 key.
+    """
+
+    __slots__ = ("rows", "system", "type_name")
+
+    def __init__(self, system: str, type_name: str, rows: dict[bytes, bytes]) -> None:
+        self.system: Final = system
+        self.type_name: Final = type_name
+        self.rows: Final = rows
+
+    def all_if(self, is_wanted: bool) -> list[bytes]:
+        """Returns all keys, or none."""
+        return list(self.rows) if is_wanted else []
+
+    def with_several_dots(self) -> list[bytes]:
+        """Returns the keys of the entries with more than one dot. In a register, these are concurrent writes."""
+        return [key for key, row in self.rows.items() if not has_one_dot(row)]
 
 
 class NamedRows:

@@ -20,6 +20,7 @@ from typing import Final
 
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.state.named_rows import RowBatch
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import MESH_SYSTEM, OPAQUE_TYPE
 from crdtmesh.runtime.durable.cron_progress import CRON_MARK, actor_of
@@ -73,6 +74,10 @@ class InstanceRepairs:
             self._review_writes(key, is_new=is_new)
         elif self._crons.has_declared(timed) and self._lacks_timers(timed):
             self._suspect(timed)
+
+    def wanted_rows(self, batch: RowBatch) -> list[bytes]:
+        """Returns the transferred records for `changed`: those with concurrent writes."""
+        return batch.with_several_dots() if batch.system == MESH_SYSTEM else []
 
     def _lacks_timers(self, actor: ActorAddress) -> bool:
         return bool(actor.parent) and not self._instances.has_registered_timers(actor)

@@ -3,6 +3,7 @@
 from collections.abc import Callable, Mapping
 
 from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.state.named_rows import RowBatch
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.durable.projection_tracks import state_of
 from crdtmesh.runtime.errors import ErrorCode, Outcome
@@ -37,6 +38,10 @@ class ViewCalls:
         """Reports a changed entry to the SQL query service, because the entry may hold rows that views query."""
         if self._kernel.view_tables:
             self.on_change(key)
+
+    def wanted_rows(self, batch: RowBatch) -> list[bytes]:
+        """Returns the transferred rows for `changed`: all, while a view has tables."""
+        return batch.all_if(bool(self._kernel.view_tables))
 
     def is_partial(self, actor: ActorAddress) -> bool:
         """Whether a projection's SQL view table is incomplete, because some of its states were not stored as rows."""

@@ -5,7 +5,7 @@ import pytest
 from crdtmesh.persistence.base import StateRecord, TrimLog
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import Changed, EntryKey
-from crdtmesh.replication.pacing import Pacer
+from crdtmesh.replication.pacing import ROWS_PER_ENTRY, Pacer
 from crdtmesh.replication.task_kinds import Timers
 from crdtmesh.replication.update import Update
 from tests.unit.crdtmesh.replication.mesh import Mesh, increment
@@ -65,8 +65,9 @@ def test_waiting_tasks_take_turns():
     assert "abcabcab" == "".join(loop.steps[1:])
 
 
-def test_repair_changes_few_entries_in_each_pass_of_its_receiver():
-    options = ReplicationOptions(step_entries=STEP)
+@pytest.mark.parametrize(("rows_min", "per_entry"), [(1_000_000, 1), (1, ROWS_PER_ENTRY)])
+def test_repair_changes_few_entries_in_each_pass_of_its_receiver(rows_min, per_entry):
+    options = ReplicationOptions(step_entries=STEP, repair_rows_min=rows_min)
     mesh = Mesh("ab", options=options)
     for number in range(40 * STEP):
         mesh.update("a", key(number), increment())
@@ -81,7 +82,7 @@ def test_repair_changes_few_entries_in_each_pass_of_its_receiver():
         mesh["b"].flush()
         changed.append(len(mesh["b"].of(Changed)) - sum(changed))
     assert mesh.agree()
-    assert max(changed) <= (options.repair_chunks_in_flight + 1) * STEP
+    assert max(changed) <= (options.repair_chunks_in_flight + 1) * STEP * per_entry
 
 
 @pytest.mark.slow

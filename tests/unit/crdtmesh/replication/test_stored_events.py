@@ -19,9 +19,10 @@ def events_of(node, ignored=()):
     return events
 
 
-@pytest.mark.parametrize("route", ["push", "repair", "transfer", "checkpoint"])
+@pytest.mark.parametrize("route", ["push", "repair", "rows", "transfer", "checkpoint"])
 def test_stored_event_is_missed_until_it_is_applied(route):
-    mesh = Mesh("abc", options=ReplicationOptions(checkpoint_log_rows=1) if route == "checkpoint" else None)
+    options = {"checkpoint": ReplicationOptions(checkpoint_log_rows=1), "rows": ReplicationOptions(repair_rows_min=1)}
+    mesh = Mesh("abc", options=options.get(route))
     mesh.update("b" if route == "push" else "a", LIST, add("milk"))
     mesh.drain()
     if route == "transfer":

@@ -8,6 +8,7 @@ from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.crdts.core.dots import ReplicaTable, pack_dot
 from crdtmesh.crdts.errors import CodecError
 from crdtmesh.replication import messages as wire
+from crdtmesh.replication.offloaded_messages import OffloadedMessage
 from crdtmesh.replication.options import NAME_BYTES_MAX, ReplicationOptions
 from crdtmesh.replication.outputs import Changed, EntryKey, SendTo, ShardTaken
 from crdtmesh.replication.state.rows import canonical_in, context_of_foreign, name_in, require_below, write_row
@@ -229,3 +230,22 @@ def test_new_node_that_has_already_written_gets_rows() -> None:
     mesh.update("b", STOCK, increment())
     joined(mesh)
     assert 100 == packed(mesh, "b")
+
+
+@pytest.mark.parametrize(("size_bytes", "is_offloaded"), [(1, False), (10_000, True)])
+def test_chunk_is_validated_in_a_thread_only_if_it_has_a_large_row(size_bytes: int, is_offloaded: bool) -> None:
+    mesh = Mesh("ab", options=ReplicationOptions(shards=1, offload_bytes_min=12_000))
+    mesh.update("a", LIST, add("x" * size_bytes))
+    for number in range(300):
+        mesh.update("a", EntryKey("shop", f"key{number:03}", "ORSet"), add("an element"))
+    mesh["a"].sync()
+    mesh.forget_all("a")
+    entries = mesh.shard("a", LIST).entries
+    for number in entries.numbers():
+        entries.repack(entries.numbered(number))
+    mesh.connect("a", "b")
+    for _ in range(5):
+        mesh.drain()
+        mesh.advance(0.1)
+    assert is_offloaded == bool(mesh["b"].of(OffloadedMessage))
+    assert is_offloaded != mesh.agree()
