@@ -1,0 +1,49 @@
+"""The features of the command line. The commands run in a `workers` process, so their start is not counted."""
+
+from __future__ import annotations
+
+import json
+from functools import partial
+
+from benchmarks.load import verify
+from benchmarks.tenfold import python
+from benchmarks.tenfold.actors import SYSTEM
+from benchmarks.tenfold.meter import Run, in_lanes
+
+
+async def keys(run: Run) -> None:
+    """Many small entries."""
+    await in_lanes(run.names(), lambda name: run.client.counter(SYSTEM, name).increment())
+    await _listing(run, "state list", "state", "list", f"{SYSTEM}/{run.tag}", "--limit", run.size)
+    await _listing(run, "sql", "sql", f"{SYSTEM}/{run.tag}", "select key from entries")
+
+
+async def delayed_calls(run: Run) -> None:
+    """Many calls that are not due."""
+    await in_lanes(run.names(), partial(python.send_delayed, run))
+    await _listing(run, "calls list", "calls", "list", "--all")
+    await _listing(run, "calls list of a template", "calls", "list", "--all", "--parent", "parcel")
+    async with run.row("calls drop"):
+        await run.worker.ask("calls", "drop", "--all", "--phase", "delayed")
+    verify([], await run.client.kept_calls())
+
+
+async def histories(run: Run) -> None:
+    """Many instances with one event each, and their projection."""
+    names = run.names()
+    async with run.row("emit and project"):
+        await python.book(run, names)
+    await _listing(run, "actors list", "actors", "list", SYSTEM, "--instances")
+    for row, actor in (("rebuild a template", "account"), ("rebuild a projection", "ledger")):
+        async with run.row(row):
+            report = await run.worker.ask("actors", "rebuild", f"{SYSTEM}/{actor}", "--force", "--format", "json")
+        verify(run.size, json.loads(report)["events"])
+    async with run.row("delete"):
+        await python.delete(run, "account", names)
+
+
+async def _listing(run: Run, row: str, *command: object) -> None:
+    """Measures a command that prints a line for each of the run's names."""
+    async with run.row(row):
+        printed = await run.worker.ask(*command)
+    verify(run.size, sum(run.tag in line for line in printed.splitlines()))
