@@ -22,8 +22,6 @@ from benchmarks.processes import ChildFailed, Children, filesystem_of
 from crdtmesh.config.settings import nearest
 
 BENCHMARKS: Final = (
-    "states",
-    "sdks",
     "shared_state",
     "growth",
     "footprint",

@@ -29,7 +29,7 @@ from benchmarks.load import run_loop
 from benchmarks.measures import Line
 from benchmarks.nodes import start_node
 from benchmarks.processes import ChildFailed, Children
-from benchmarks.sdks import build_go, build_typescript
+from benchmarks.sdk_builds import build_go, build_typescript
 from crdtmesh.sdk import CallError, Client, Context, Operation, PNCounter, System, action
 from crdtmesh.sdk.transport.multiplex import Parts
 from crdtmesh.sdk.transport.unary import UnaryCalls

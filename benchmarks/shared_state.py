@@ -23,7 +23,7 @@ from benchmarks.load import Job, run_loop
 from benchmarks.measures import Line, Sample, compare
 from benchmarks.nodes import start_cluster
 from benchmarks.processes import Children
-from benchmarks.sdks import build_go, build_typescript
+from benchmarks.sdk_builds import build_go, build_typescript
 
 TITLES: Final = {
     "set": "`ORSet`",

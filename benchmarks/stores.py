@@ -18,6 +18,7 @@ from typing import Final
 
 from benchmarks import scale
 from benchmarks.harness import Options, Side, alternate, compare_sides
+from benchmarks.load import Job, drive, run_client, verify
 from benchmarks.measures import Line, Sample, compare
 from benchmarks.nodes import start_node
 from benchmarks.processes import Children
@@ -25,6 +26,7 @@ from crdtmesh.identity.files import write_secret
 from crdtmesh.identity.keys import KEY_SIZE_BYTES, encode_keys, key_id
 from crdtmesh.persistence.copies import copy_store
 from crdtmesh.persistence.store_files import DATABASE_NAME
+from crdtmesh.sdk import Client
 
 CASES: Final = ("postgresql", "mariadb", "encrypted", "start")
 
@@ -47,8 +49,7 @@ def run(children: Children, options: Options) -> Iterator[Line]:
             nodes = start_node(children, f"beside-{case}"), start_node(children, case, arguments=arguments)
             running.callback(children.stop_all)
             base, subject = (
-                Side(command=("benchmarks.states",), servers=(node,), address=str(node.ready["grpc"]), case="update")
-                for node in nodes
+                Side(command=("benchmarks.stores",), servers=(node,), address=str(node.ready["grpc"])) for node in nodes
             )
             yield from compare_sides(
                 children,
@@ -82,3 +83,22 @@ def _starts(children: Children, options: Options, key: bytes, key_file: Path) ->
         base=(_BASE, samples[_BASE]),
         subject=("encrypted", samples["encrypted"]),
     )
+
+
+async def client(job: Job) -> Sample:
+    """Increments counters, and verifies from the final counts that each increment was applied once."""
+    async with Client(job.address) as mesh:
+        counters = [mesh.counter("stores", f"counter-{number:04}") for number in range(job.actors)]
+        expected = [await counter.get() for counter in counters]
+
+        async def increment(number: int) -> None:
+            await counters[number % job.actors].increment()
+            expected[number % job.actors] += 1
+
+        sample = await drive(increment, job)
+        verify(expected, [await counter.get() for counter in counters])
+        return sample
+
+
+if __name__ == "__main__":
+    run_client(client)

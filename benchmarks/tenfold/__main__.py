@@ -11,6 +11,7 @@ import json
 import os
 import random
 import shutil
+import signal
 import sys
 from collections.abc import Sequence
 from fnmatch import fnmatchcase
@@ -24,7 +25,7 @@ from benchmarks.harness import progress
 from benchmarks.load import run_loop
 from benchmarks.nodes import host_ready, start_node
 from benchmarks.processes import Children, Server
-from benchmarks.sdks import build_go, build_typescript
+from benchmarks.sdk_builds import build_go, build_typescript
 from benchmarks.tenfold import actors, workers
 from benchmarks.tenfold.features import FEATURES, Feature
 from benchmarks.tenfold.meter import Run
@@ -62,6 +63,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         parser.error(f"no feature matches; there are {', '.join(each.name for each in FEATURES)}")
     if given.size is not None and given.size < _WARM_UP_SIZE:
         parser.error(f"--size of at least {_WARM_UP_SIZE} expected, got {given.size}")
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the nodes are stopped
     progress(f"tenfold: seed {given.seed}")
     with Children(given.scratch) as builds:
         commands = {name: _worker_command(name, builds) for name in {each.interface for each in selected}}
@@ -115,7 +117,9 @@ async def _measure(feature: Feature, node: Server, worker: workers.Worker, seed:
 
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog="python -m benchmarks.tenfold", description=__doc__)
-    parser.add_argument("patterns", nargs="*", default=[""], help="only the features with this text, as in go/ or locks")
+    parser.add_argument(
+        "patterns", nargs="*", default=[""], help="only the features with this text, as in go/ or locks"
+    )
     parser.add_argument("--format", choices=("text", "json"), default="text", help="json prints a line for each row")
     parser.add_argument("--size", type=int, help="the usual size of all features, instead of their own")
     parser.add_argument("--seed", type=int, default=random.randrange(10**6), help="of the inputs (default: a new one)")

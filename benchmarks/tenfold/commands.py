@@ -15,7 +15,7 @@ async def keys(run: Run) -> None:
     """Many small entries."""
     await in_lanes(run.names(), lambda name: run.client.counter(SYSTEM, name).increment())
     await _listing(run, "state list", "state", "list", f"{SYSTEM}/{run.tag}", "--limit", run.size)
-    await _listing(run, "sql", "sql", f"{SYSTEM}/{run.tag}", "select key from entries")
+    await _listing(run, "sql", "sql", f"{SYSTEM}/{run.tag}", "select name from entries")
 
 
 async def delayed_calls(run: Run) -> None:

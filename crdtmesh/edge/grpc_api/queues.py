@@ -23,9 +23,6 @@ BATCH: Final = 32
 
 BATCH_BYTES: Final = 4 << 20
 
-INDEX_BATCH: Final = 256
-"""The entries of the index that one step examines. That takes a few milliseconds."""
-
 CONFIRM_S: Final = 2.0
 """How long a pause may take to reach the linked nodes, before they are reported as not reached."""
 
@@ -81,12 +78,7 @@ class Queues:
 
     async def meanings(self, selector: Selector, phase: Phase | None) -> set[Meaning]:
         """Returns what a selector's name stands for in the work that it selects, in one phase or with None in all."""
-        found: set[Meaning] = set()
-        for steps, actor in enumerate(self._control.targets(selector), 1):
-            if actor is not None:
-                found.add(meaning_of(selector.actor, *actor))
-            if steps % INDEX_BATCH == 0:
-                await asyncio.sleep(0)
+        found = {meaning_of(selector.actor, *actor) for actor in self._control.targets(selector)}
         if phase is None or len(found) < 2:
             return found
         batches = self.find(selector, phase)

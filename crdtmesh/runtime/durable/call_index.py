@@ -6,8 +6,9 @@ small batches, so that the first lookup after a start does not decode every call
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from functools import lru_cache
 from hashlib import blake2b
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeAlias
 
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.sorted_keys import SortedKeys
@@ -19,6 +20,11 @@ from crdtmesh.runtime.state.durable_calls import CallKind
 SLICE: Final = 1_000
 
 _ID_BYTES: Final = 6
+_PREFIX_BYTES: Final = 8
+_TIME_BYTES: Final = 8
+
+CallGroup: TypeAlias = tuple[CallKind, ActorAddress, str]
+"""The calls of one kind for one action of a named actor or a template."""
 
 
 class Indexed(NamedTuple):
@@ -28,6 +34,10 @@ class Indexed(NamedTuple):
     actor: ActorAddress
     action: str
     call_id: str
+
+
+# Encodes a call for one of the sorted orders. The result ends with `_sortable` of its key.
+_Encoder: TypeAlias = Callable[[EntryKey, Indexed], bytes]
 
 
 class CallIndex:
@@ -49,9 +59,9 @@ class CallIndex:
         # second call.
         self._jobs: dict[str, tuple[int, Indexed]] = {}
         self._by_id: dict[str, tuple[EntryKey, ...]] = {}
-        self._totals: Counter[tuple[CallKind, ActorAddress, str]] = Counter()
-        # The indexed keys as `_sortable` encodes them. None until a paged list needs them, which saves their memory.
-        self._order: SortedKeys | None = None
+        self._totals: Counter[CallGroup] = Counter()
+        # The indexed calls in sorted orders. Each is built when a list first needs it, which saves its memory.
+        self._orders: dict[_Encoder, SortedKeys] = {}
 
     @property
     def has_backlog(self) -> bool:
@@ -70,9 +80,10 @@ class CallIndex:
         indexed = self._jobs.pop(job)[1] if is_job else self._calls.pop(key, None)
         if indexed is None:
             return
-        if self._order is not None and (data := _sortable(key)) in self._order:
-            self._order.remove(data)
-        group = _group_of(indexed)
+        for encode, order in self._orders.items():
+            if (data := encode(key, indexed)) in order:
+                order.remove(data)
+        group = group_of(indexed)
         self._totals[group] -= 1
         if not self._totals[group]:
             del self._totals[group]
@@ -117,9 +128,10 @@ class CallIndex:
         return self._shared.setdefault(indexed, indexed)
 
     def _add(self, key: EntryKey, indexed: Indexed) -> None:
-        self._totals[_group_of(indexed)] += 1
-        if self._order is not None and (data := _sortable(key)) not in self._order:
-            self._order.add(data)
+        self._totals[group_of(indexed)] += 1
+        for encode, order in self._orders.items():
+            if (data := encode(key, indexed)) not in order:
+                order.add(data)
         job = job_in(key)
         if job and job not in self._jobs and not indexed.call_id and call_key_of(job, time_of(key)) == key:
             self._jobs[job] = time_of(key), indexed
@@ -146,17 +158,29 @@ class CallIndex:
         for job, (at_ms, indexed) in self._jobs.items():
             yield call_key_of(job, at_ms), indexed
 
-    def items_after(self, after: EntryKey) -> Iterator[tuple[EntryKey, Indexed]]:
-        """Like `items` for the keys above `after`, in order. Complexity: O(items yielded), after the first use."""
+    def keys_after(self, group: CallGroup, after: EntryKey) -> Iterator[EntryKey]:
+        """Yields a group's keys above `after`, in order. Complexity: O(keys yielded), after the first use."""
+        return map(_key_in, self._sorted(_by_key, _group_prefix(group), _sortable(after) + b"\0"))
+
+    def earliest(self, group: CallGroup) -> Iterator[tuple[int, EntryKey]]:
+        """Like `keys_after`, but yields all of the group's times and keys, in the order of the times."""
+        for data in self._sorted(_by_time, _group_prefix(group)):
+            yield int.from_bytes(data[:_TIME_BYTES], "big"), _key_in(data[_TIME_BYTES:])
+
+    def items_of(self, name: str) -> Iterator[tuple[EntryKey, Indexed]]:
+        """Like `items`, for the calls to the actors and instances that have this name."""
+        for key in map(_key_in, self._sorted(_by_name, _prefix(name))):
+            yield key, self._calls[key] if key in self._calls else self._jobs[job_in(key)][1]
+
+    def _sorted(self, encode: _Encoder, prefix: bytes, start: bytes = b"") -> Iterator[bytes]:
+        """Yields what follows a prefix in the encoded calls, from `start` on."""
         self.index_pending(len(self._pending))
-        if self._order is None:
-            self._order = SortedKeys({_sortable(key) for key, _ in self.items()})
-        for data in self._order.starting_at(_sortable(after) + b"\0"):
-            key = _key_in(data)
-            if key in self._calls:
-                yield key, self._calls[key]
-            elif self._key_of_job(job := job_in(key)) == key:
-                yield key, self._jobs[job][1]
+        if encode not in self._orders:
+            self._orders[encode] = SortedKeys({encode(key, indexed) for key, indexed in self.items()})
+        for data in self._orders[encode].starting_at(prefix + start):
+            if not data.startswith(prefix):
+                return
+            yield data[len(prefix) :]
 
     def scan(self) -> Iterator[tuple[EntryKey, Indexed]]:
         """Like `items`, but each step is short, and the index may change between two steps."""
@@ -169,7 +193,7 @@ class CallIndex:
                 at_ms, of_job = self._jobs[job]
                 yield call_key_of(job, at_ms), of_job
 
-    def totals(self) -> Mapping[tuple[CallKind, ActorAddress, str], int]:
+    def totals(self) -> Mapping[CallGroup, int]:
         """Returns the number of calls by kind, actor or template, and action."""
         self.index_pending(len(self._pending))
         return self._totals
@@ -192,6 +216,28 @@ def hashed_id(*names: str) -> str:
     return blake2b("\0".join(names).encode(), digest_size=_ID_BYTES).hexdigest()
 
 
+def _prefix(*names: str) -> bytes:
+    return blake2b("\0".join(names).encode(), digest_size=_PREFIX_BYTES).digest()
+
+
+@lru_cache(SLICE)
+def _group_prefix(group: CallGroup) -> bytes:
+    kind, actor, action = group
+    return _prefix(kind.value, *actor, action)
+
+
+def _by_key(key: EntryKey, indexed: Indexed) -> bytes:
+    return _group_prefix(group_of(indexed)) + _sortable(key)
+
+
+def _by_time(key: EntryKey, indexed: Indexed) -> bytes:
+    return _group_prefix(group_of(indexed)) + max(0, time_of(key)).to_bytes(_TIME_BYTES, "big") + _sortable(key)
+
+
+def _by_name(key: EntryKey, indexed: Indexed) -> bytes:
+    return _prefix(indexed.actor.name) + _sortable(key)
+
+
 def _sortable(key: EntryKey) -> bytes:
     """Encodes a key as bytes that sort as the keys do. A field may contain zero bytes, so they are escaped."""
     return "\0\0".join([field.replace("\0", "\0\1") for field in key]).encode()
@@ -207,5 +253,6 @@ def _ids_of(key: EntryKey, indexed: Indexed) -> list[str]:
     return [name, indexed.call_id] if indexed.call_id and indexed.call_id != name else [name]
 
 
-def _group_of(indexed: Indexed) -> tuple[CallKind, ActorAddress, str]:
+def group_of(indexed: Indexed) -> CallGroup:
+    """Returns the group in which a call is counted."""
     return indexed.kind, declared_as(indexed.actor), indexed.action

@@ -1,8 +1,7 @@
 """Runs the synchronous handlers of concurrent actors in threads.
 
-Threads are reused, so that a connection in a `threading.local` serves many calls. They are daemons, unlike those of a
-`ThreadPoolExecutor`, so that a handler that hangs does not keep its host from ending. A thread cannot be cancelled.
-Its turn is therefore answered only when the handler has returned, because that answer frees the call's slot.
+Threads are reused, so that a connection in a `threading.local` serves many calls. A thread cannot be cancelled. Its
+turn is therefore answered only when the handler has returned, because that answer frees the call's slot.
 """
 
 from __future__ import annotations
@@ -10,8 +9,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import contextvars
-import queue
-import threading
 import types
 from collections.abc import AsyncGenerator, Callable, Generator
 from functools import partial
@@ -20,11 +17,11 @@ from typing import Any, Final, TypeAlias
 from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.specs import ActorSpec
 from crdtmesh.sdk.host.job_turns import outcome_of, run_caught
+from crdtmesh.sdk.host.thread_pool import ThreadPool, Worker
 
 _IDLE_S_MAX: Final = 60.0
 _END: Final = object()
 
-_Worker: TypeAlias = "queue.SimpleQueue[Callable[[], object]]"
 _Outcome: TypeAlias = tuple[Any, Exception | None]
 
 
@@ -32,7 +29,7 @@ class CallThreads:
     """The threads of one host. They are kept across reconnects, because their handlers keep running."""
 
     def __init__(self) -> None:
-        self._idle: list[_Worker] = []
+        self._pool = ThreadPool("crdtmesh call", idle_s_max=_IDLE_S_MAX)
         # The node does not know of the threads that still run an abandoned turn, or a turn of an earlier stream.
         self._slots: dict[str, asyncio.Semaphore] = {}
 
@@ -45,12 +42,12 @@ class CallThreads:
         async def run(user: object, context: Context[Any], *arguments: Any) -> Any:
             await slots.acquire()
             try:
-                worker = self._take()
+                worker = self._pool.take()
             except RuntimeError:  # the process cannot start another thread
                 slots.release()
                 raise
             done = _submit(worker, contextvars.copy_context(), partial(call, user, context, *arguments))
-            done.add_done_callback(lambda _: self._idle.append(worker))
+            done.add_done_callback(lambda _: self._pool.give_back(worker))
             done.add_done_callback(lambda _: slots.release())
             result = await outcome_of(done, context)
             return await result if type(result) is types.CoroutineType else result
@@ -59,34 +56,18 @@ class CallThreads:
 
     async def steps(self, made: Generator[Any, None, None], context: Context[Any]) -> AsyncGenerator[Any, None]:
         """Yields the items of a streaming handler. All its steps run in one thread, which may own a cursor."""
-        worker, variables = self._take(), contextvars.copy_context()
+        worker, variables = self._pool.take(), contextvars.copy_context()
         step = partial(next, made, _END)
         try:
             while (value := await outcome_of(_submit(worker, variables, step), context)) is not _END:
                 yield value
         finally:
             closed = _submit(worker, variables, made.close)
-            closed.add_done_callback(lambda _: self._idle.append(worker))
+            closed.add_done_callback(lambda _: self._pool.give_back(worker))
             await asyncio.shield(closed)
 
-    def _take(self) -> _Worker:
-        with contextlib.suppress(IndexError):
-            return self._idle.pop()
-        worker: _Worker = queue.SimpleQueue()
-        threading.Thread(target=self._serve, args=(worker,), name="crdtmesh call", daemon=True).start()
-        return worker
 
-    def _serve(self, worker: _Worker) -> None:
-        while True:
-            try:
-                worker.get(timeout=_IDLE_S_MAX)()
-            except queue.Empty:
-                with contextlib.suppress(ValueError):  # the loop has taken this thread
-                    self._idle.remove(worker)
-                    return
-
-
-def _submit(worker: _Worker, variables: contextvars.Context, call: Callable[[], Any]) -> asyncio.Future[_Outcome]:
+def _submit(worker: Worker, variables: contextvars.Context, call: Callable[[], Any]) -> asyncio.Future[_Outcome]:
     loop = asyncio.get_running_loop()
     done: asyncio.Future[_Outcome] = loop.create_future()
 

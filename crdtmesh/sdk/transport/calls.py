@@ -14,7 +14,6 @@ import asyncio
 import concurrent.futures
 import itertools
 import math
-from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final
 
@@ -30,6 +29,7 @@ from crdtmesh.sdk.errors import (
     StorageFailed,
     error_for,
 )
+from crdtmesh.sdk.transport.admission import Admission
 from crdtmesh.sdk.transport.connect_failures import ClientUnusable
 from crdtmesh.sdk.transport.refs import ActorRef
 from crdtmesh.wire.columns import BATCH_ITEMS_MAX, NameBinder, fitting
@@ -51,15 +51,6 @@ CALL_SIZE_BYTES_MAX: Final = 15 * 1024 * 1024
 """Largest payload and metadata of one call. A node accepts messages up to 16 MiB, and a larger message would end the
 stream with all calls on it.
 """
-
-ROUND_TRIPS_LEFT_MIN: Final = 3
-"""A call that has waited at the in-flight limit is sent only if its remaining time covers this many recent round trips.
-
-One would not be enough, because the next round trip may be longer than the recent ones.
-"""
-
-_ROUND_TRIP_MEMORY_S: Final = 5.0
-"""How long the longest round trip counts as recent."""
 
 NOTICE_ID: Final = 2**64 - 1
 """An id that no call has. A failure with this id asks the client to move to another node."""
@@ -120,15 +111,11 @@ class Calls:
 
     def __init__(self, *, in_flight_max: int) -> None:
         self.dismissal = ""
-        self._in_flight_max = in_flight_max
+        self._admission = Admission(in_flight_max, self.__len__)
         self._ids = itertools.count(1)
         self._unsent: dict[int, PendingCall] = {}
         self._sent: dict[int, PendingCall] = {}
         self._cancelled: list[int] = []
-        self._waiters: deque[asyncio.Future[None]] = deque()
-        # The longest recent round trip, and when it ended. They are measured only while calls wait in `room`.
-        self._round_trip_s = 0.0
-        self._round_trip_at = -math.inf
         # If the node has rejected calls because it is shutting down: when the earliest of them was sent. The node
         # accepts no later call, so those can safely be resent to another node.
         self._refused_at = math.inf
@@ -145,7 +132,7 @@ class Calls:
     @property
     def has_room(self) -> bool:
         """Whether one more call may be added at once."""
-        return len(self._unsent) + len(self._sent) < self._in_flight_max and not self._waiters
+        return self._admission.has_room
 
     @property
     def are_awaited(self) -> bool:
@@ -178,47 +165,13 @@ class Calls:
         return size
 
     async def room(self, deadline: float) -> None:
-        """Waits until another call may be added. Waiters are admitted first in, first out.
-
-        Raises:
-            CallTimeout: the deadline has passed, or is so near that the call would probably end as `unknown`.
-        """
-        if self.has_room:
-            return
-        loop = asyncio.get_running_loop()
-        queued_at, waiter = loop.time(), loop.create_future()
-        self._waiters.append(waiter)
-        try:
-            async with asyncio.timeout_at(deadline):
-                await waiter
-        except asyncio.CancelledError:
-            self._pass_slot(waiter)
-            raise
-        except TimeoutError:
-            pass
-        else:
-            now = loop.time()
-            # A call that has most of its time left is always sent, because the slow calls may have had other actions.
-            if deadline - now > min(ROUND_TRIPS_LEFT_MIN * self._round_trip_s, now - queued_at):
-                return
-        self._pass_slot(waiter)
-        message = (
-            f"not sent, because it waited too long behind this client's other calls ({self._in_flight_max} may be in "
-            "flight); pass a longer timeout=, or make fewer calls at once"
-        )
-        raise CallTimeout(message, outcome="not_applied")
-
-    def _pass_slot(self, waiter: asyncio.Future[None]) -> None:
-        """Admits the next waiter if this one was admitted and adds no call."""
-        if waiter.done() and not waiter.cancelled():
-            self._admit_waiter()
+        """Waits until another call may be added; see `Admission.room`."""
+        await self._admission.room(deadline)
 
     def measure(self, batch: pb.ReplyBatch, now: float) -> None:
         """Records the round trip of the oldest call that a batch answers. Call it before `receive`."""
-        if self._waiters and batch.id and (call := self._sent.get(min(batch.id))) is not None:
-            round_trip_s = now - call.sent_at
-            if round_trip_s >= self._round_trip_s or now - self._round_trip_at > _ROUND_TRIP_MEMORY_S:
-                self._round_trip_s, self._round_trip_at = round_trip_s, now
+        if self._admission.waiters and batch.id and (call := self._sent.get(min(batch.id))) is not None:
+            self._admission.measure(call.sent_at, now)
 
     def add(self, call: PendingCall) -> None:
         """Queues a call."""
@@ -229,7 +182,7 @@ class Calls:
         """Removes a call whose caller stopped waiting. If it was sent, the next batch cancels it at the node."""
         if self._unsent.pop(call.id, None) is None and self._sent.pop(call.id, None) is not None:
             self._cancelled.append(call.id)
-        self._admit_waiter()
+        self._admission.admit()
 
     def take_batch(self, now: float) -> pb.CallBatch:
         """Returns the next batch to write, and marks its calls as in flight.
@@ -310,7 +263,7 @@ class Calls:
         for number in numbers:
             call = self._sent.pop(number, None)
             if call is not None:
-                self._admit_waiter()
+                self._admission.admit()
                 if not call.future.done():
                     call.future.set_result((MISSING_RESULT, b""))
 
@@ -318,7 +271,7 @@ class Calls:
         for number, type_url, payload in replies:
             call = self._sent.pop(number, None)
             if call is not None:
-                self._admit_waiter()
+                self._admission.admit()
                 if not call.future.done():
                     call.future.set_result((self._reply_urls[type_url], payload))
 
@@ -368,25 +321,15 @@ class Calls:
 
     def refuse(self, error: CallError) -> None:
         """Fails all unsent calls with this error, including those that wait for the in-flight limit (`room`)."""
-        waiters, self._waiters = self._waiters, deque()
-        for waiter in waiters:
-            if not waiter.done():
-                waiter.set_exception(error)
+        self._admission.refuse(error)
         unsent, self._unsent = self._unsent, {}
         for call in unsent.values():
             self._fail(call, error)
 
     def _fail(self, call: PendingCall, error: CallError) -> None:
-        self._admit_waiter()
+        self._admission.admit()
         if not call.future.done():
             call.future.set_exception(error)
-
-    def _admit_waiter(self) -> None:
-        while self._waiters and len(self) < self._in_flight_max:
-            waiter = self._waiters.popleft()
-            if not waiter.done():
-                waiter.set_result(None)
-                return
 
 
 def _extra(call: PendingCall) -> pb.CallExtra:

@@ -59,9 +59,14 @@ class _Entry:
 
 
 class JobIndex:
-    """All unfinished jobs that this node knows. An operation on one job takes amortised O(log n)."""
+    """All unfinished jobs that this node knows. An operation on one job takes amortised O(log n).
+
+    Attributes:
+        running: the ids of the jobs whose records say that a node runs them.
+    """
 
     def __init__(self) -> None:
+        self.running: dict[str, None] = {}
         self._entries: dict[str, _Entry] = {}
         self._groups: dict[Kind, _Group] = {}
         self._owned: dict[str, dict[str, None]] = {}
@@ -126,6 +131,10 @@ class JobIndex:
         owner = sys.intern(job.node)
         entry = self._entries[job.id] = _Entry(group, owner, stage, job.due_ms, needs_slot=needs_slot)
         self._count(entry, 1)
+        if job.run.is_running:
+            self.running[job.id] = None
+        else:
+            self.running.pop(job.id, None)
         if job.asked_ms and self._asked.rank_of(job.id) != job.asked_ms:
             self._asked.put(job.id, job.asked_ms)
         self._owned.setdefault(owner, {})[job.id] = None
@@ -142,6 +151,7 @@ class JobIndex:
         if before is not None:
             self._release(job, before, None)
             self._asked.remove(job)
+            self.running.pop(job, None)
 
     def _release(self, job: str, before: _Entry, after: _Entry | None) -> None:
         """Removes a job's old entry from the counts and lookups, except where its new entry `after` still belongs."""

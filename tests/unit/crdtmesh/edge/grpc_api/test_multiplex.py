@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator
 from functools import partial
 from pathlib import Path
 from typing import Any
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import AsyncMock, Mock, patch
 
 import grpc
 import grpc.aio
@@ -342,12 +342,26 @@ async def test_messages_that_wait_for_grpc_are_merged_and_their_timeouts_reduced
         (shortcuts_pb2.UnaryCalls(id=[2], timeout_ms=[900_000]), now - 100),
         (shortcuts_pb2.UnaryCalls(id=[3], timeout_ms=[500], heads=[shortcuts_pb2.Head(handle=1)]), now),
     ]
+    expired = asyncio.get_running_loop().create_future()
+    stream._waiting[1] = expired, now
     merged = stream._take_unsent(merges=True)
     stream.close()
 
-    assert [1, 2] == merged.id
-    assert 1 == merged.timeout_ms[0]
-    assert 700_000 < merged.timeout_ms[1] <= 800_000
+    assert [2] == merged.id
+    assert "not_applied" == expired.exception().outcome
+    assert 700_000 < merged.timeout_ms[0] <= 800_000
+
+
+async def test_response_counts_if_it_was_unread_at_the_deadline_because_the_loop_was_blocked() -> None:
+    stream = UnaryStream(Mock(read=asyncio.Event().wait, write=AsyncMock()), takes_columns=True)
+    call = asyncio.create_task(stream.call("/Get", Parts(None, b""), timeout_s=60, metadata={}))
+    await asyncio.sleep(0)
+    with patch.object(stream, "_loop", Mock(time=lambda: asyncio.get_running_loop().time() + 70)):
+        stream._expire()
+    stream._receive(shortcuts_pb2.UnaryAnswers(id=[1], response=[b"late"]))
+    stream.close()
+
+    assert (b"late", {}) == await call
 
 
 async def test_calls_on_uvloop_time_out_although_the_first_deadline_has_already_passed() -> None:

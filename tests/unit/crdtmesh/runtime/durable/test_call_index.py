@@ -5,7 +5,7 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.durable.call_index import CallIndex
 from crdtmesh.runtime.durable.jobs.records import call_key_of
-from crdtmesh.runtime.durable.task import ScheduledCall
+from crdtmesh.runtime.durable.task import ScheduledCall, time_of
 from crdtmesh.runtime.messages import CallExtra
 from crdtmesh.runtime.state.durable_calls import CallDetails, CallKind
 from tests.unit.crdtmesh.runtime.mesh import ECHO, SYSTEM, Node
@@ -49,13 +49,15 @@ def test_counts_are_right_before_the_runtime_has_handled_a_removal():
     assert [0] == [count.delayed for count in node.runtime.calls.counts()]
 
 
-def test_items_after_a_key_are_in_order_and_follow_changes():
+def test_keys_after_a_key_are_in_order_and_follow_changes():
     names = ("a", "a\0", "a\0\0", "a\0\1", "a\1", "é", "\U0001f600")
     others = [EntryKey(system, name, "T") for system in ("s", "s2") for name in names]
     stored = {FIRST, *others[::2]}
-    index = CallIndex(find, stored)
+    index, group = CallIndex(find, stored), (CallKind.JOB, ECHO, "echo")
     for key in (REPEATED, NAMED, *others, FIRST):
         for after in (EntryKey("", "", ""), FIRST, *others):
-            assert sorted(each for each in stored if each > after) == [each for each, _ in index.items_after(after)]
+            assert sorted(each for each in stored if each > after) == list(index.keys_after(group, after))
+        assert sorted((time_of(each), each) for each in stored) == list(index.earliest(group))
+        assert sorted(stored) == [each for each, _ in index.items_of(ECHO.name)]
         stored ^= {key}
         index.changed(key, is_stored=key in stored)

@@ -9,6 +9,7 @@ from crdtmesh.runtime.definition import Channel, Kind
 from crdtmesh.runtime.durable.messages.source import TAKEN_MAX
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messaging.consumers import WINDOW_MAX
+from crdtmesh.runtime.registry.pauses import Selector
 from crdtmesh.runtime.workflow import Broadcast
 from tests.unit.crdtmesh.runtime.durable.test_durable_messages import BILLS, TOPIC, keeping, listening
 from tests.unit.crdtmesh.runtime.mesh import CALLER, SYSTEM, TYPE_URL, definition, link_voters, run, unlink
@@ -252,4 +253,4 @@ def test_filter_finds_the_old_backlog_under_the_new_name_of_its_action():
     send(node, 0, 1)
     node.connect(named("book"))
     node.advance(25)
-    assert 2 == len(node.runtime._scheduler._messages.keys(10, lambda _, action: action == "book"))
+    assert 2 == node.runtime._messages.selected(lambda _, action: action == "book", Selector()).total
