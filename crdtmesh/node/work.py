@@ -53,7 +53,7 @@ def work_of(runtime: Runtime, *, wall_ms: int) -> Work:
     """
     counts = [*runtime.calls.counts(), *runtime.jobs.counts()]
     gaps = [Lag(gap.actor, gap.source, gap.missed, problem=gap.latest) for gap in runtime.projections.gaps.totals()]
-    work = summarize(counts, runtime.consumer_lags(), runtime.projection_lags(), gaps, wall_ms=wall_ms)
+    work = summarize(counts, runtime.reports.consumer_lags(), runtime.projections.lags(), gaps, wall_ms=wall_ms)
     pauses = sorted(runtime.queues.pauses.since_ms.items())
     rows = [PauseRow(each.system, each.actor, each.action, since_ms, each.parent) for each, since_ms in pauses]
     jobs = [row for row in work.rows if row.kind == "job"]

@@ -8,7 +8,6 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress, state_key
 from crdtmesh.runtime.definition import OPAQUE_TYPE, ActorDefinition
 from crdtmesh.runtime.registry.instances import registration_key
-from crdtmesh.runtime.registry.kernel import Need
 from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.opaque_state import OpaqueState
 from crdtmesh.sdk.actors.system import System
@@ -75,6 +74,7 @@ class ActorWork(Workload):
         """Starts recording the activations and cron claims of a node that has just started."""
 
         def activated(definition: ActorDefinition, now_ns: int) -> None:
+            upward.activated(definition, now_ns)
             begun = self.actor_history.activations.setdefault((node.name, definition.address.name), [])
             begun.append(self._scheduler.now_ns)
 
@@ -82,8 +82,9 @@ class ActorWork(Workload):
             self.actor_history.ticks.append((self._scheduler.now_ns, due_ms // 1_000))
 
         watch_claims(node.engine.runtime, CHIME, claimed)
-        callbacks = node.engine.runtime._kernel.callbacks  # private, as in `activations`
-        callbacks[Need.ACTIVATED] = (*callbacks[Need.ACTIVATED], activated)
+        kernel = node.engine.runtime._kernel  # private, as in `activations`
+        upward = kernel.upward
+        kernel.upward = upward._replace(activated=activated)
 
     def lost(self, node: SimulatedNode) -> None:
         """Ends the open calls at a node whose process has ended."""

@@ -75,7 +75,7 @@ def _is_connected(mesh: Nodes, name: str, other: str, since_ns: int) -> bool:
     network = mesh.network
     paths = [(name, other), (other, name)]
     is_timely = all(network.is_open(*path) and network.was_timely_since(path, since_ns) for path in paths)
-    return is_timely and mesh.nodes[name].engine.runtime.reaches(other)
+    return is_timely and mesh.nodes[name].engine.runtime.reports.reaches(other)
 
 
 def _missing_links(mesh: Nodes, name: str, others: Collection[str], since_ns: int) -> int:

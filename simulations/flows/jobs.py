@@ -174,7 +174,10 @@ class JobWork(Workload):
         linked = {
             other
             for other in self._mesh.names
-            if node is not None and node.engine.runtime.reaches(other) and is_open(name, other) and is_open(other, name)
+            if node is not None
+            and node.engine.runtime.reports.reaches(other)
+            and is_open(name, other)
+            and is_open(other, name)
         }
         was_isolated = name in self._isolated_ns and self._isolated_ns[name] + NOTICE_NS > now_ns
         execution = Execution(
@@ -281,7 +284,7 @@ class JobWork(Workload):
                     lacks_disk = node.engine.replica.is_read_only or (node.store.is_stuck and node.fitness.is_out)
                     is_missed = lacks_disk or name not in self._mesh.names
                 else:
-                    is_missed = self._current_samples[node.name] > 3 and not node.engine.runtime.reaches(name)
+                    is_missed = self._current_samples[node.name] > 3 and not node.engine.runtime.reports.reaches(name)
                 if is_missed:
                     self._missed_ns.setdefault(name, []).append(self._scheduler.now_ns)
 
@@ -308,7 +311,7 @@ class JobWork(Workload):
             if replica.is_read_only or replica.lease.state is not LeaseState.CURRENT or replica.lagging:
                 return
             if not all(
-                node.engine.runtime.reaches(other.name) and is_open(node.name, other.name)
+                node.engine.runtime.reports.reaches(other.name) and is_open(node.name, other.name)
                 for other in nodes
                 if other is not node
             ):
@@ -330,7 +333,7 @@ class JobWork(Workload):
         host = self._hosts.get(node.name)
         if host is None or host.node is not node or host.busy >= self._plan.limit:
             return False
-        is_offered = any(offer.address == OVEN and offer.job_hosts for offer in node.engine.runtime.offers())
+        is_offered = any(offer.address == OVEN and offer.job_hosts for offer in node.engine.runtime.reports.offers())
         return is_offered and all(node.name in other.known_to_offer() for other in nodes if other is not node)
 
     def stop(self) -> None:

@@ -136,7 +136,9 @@ class SubscriptionWork(Workload):
         self._published.append(message)
         request = actors_pb2.PublishRequest(topic=message.topic, keep=True)
         request.value.type_url, request.value.value = payloads.encode(number)
-        known = {group.actor for group in node.engine.runtime.groups(SYSTEM, Broadcast(message.topic, "", "", b""))}
+        known = {
+            group.actor for group in node.engine.runtime.reports.groups(SYSTEM, Broadcast(message.topic, "", "", b""))
+        }
         names = self._late if message.topic == LETTERS else [SHARED]
         message.due = {name for name in names if subscription_of(SYSTEM, message.topic, name) in known}
         confirmed = set(self._confirmed) if message.topic == LETTERS else set()

@@ -9,7 +9,7 @@ from crdtmesh.replication.quorum.bootstrap import Bootstrap
 from crdtmesh.replication.quorum.bootstrap_status import BootstrapStatus
 from crdtmesh.replication.quorum.recovery import Recovery
 from crdtmesh.replication.quorum.writes import QuorumWrites
-from crdtmesh.runtime.runtime import Runtime
+from crdtmesh.runtime.startup import Startup
 from simulations.joins import stories
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted
@@ -59,7 +59,7 @@ def go_on_with_what_was_under_way(patch: Patch) -> None:
     This applies to both its requests to voters and its callers' requests.
     """
     patch.setattr(QuorumWrites, "end_claims", lambda self: None)
-    patch.setattr(Runtime, "prepare_to_join", lambda self: None)
+    patch.setattr(Startup, "prepare_to_join", lambda self: None)
 
 
 def found_a_mesh_at_once(patch: Patch) -> None:

@@ -27,7 +27,7 @@ def run() -> list[str]:
         cluster.crash_host("n1")
         story.wait_for(lambda: not node.engine.hosts, 1, step=0.01)
         cluster.pause("n2", 3 * SECOND_NS)
-        peer.loop.call_soon(peer.engine.runtime.drain)
+        peer.loop.call_soon(peer.engine.runtime.shutdown.drain)
         call = node.loop.create_task(_call(node))
         story.advance(3)
         if call.done() or not node.engine.hosts:

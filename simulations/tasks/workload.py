@@ -274,11 +274,11 @@ class TaskWork(Workload):
                 is_dead = any(name not in other.known_to_offer() for other in others if _is_current(other))
                 if is_dead or not node.engine.hosts or not _is_current(node):
                     task_history.failed.add(name, *span)
-            if not all(runtime.reaches(other.name) for other in others):
+            if not all(runtime.reports.reaches(other.name) for other in others):
                 task_history.unlinked.add(name, *span)
             if len(lease.voters) > 1:
                 task_history.voters_min = min(task_history.voters_min, len(lease.voters))
-            if len(lease.voters) > 2 and 1 + sum(map(runtime.reaches, lease.voters)) < lease.majority:
+            if len(lease.voters) > 2 and 1 + sum(map(runtime.reports.reaches, lease.voters)) < lease.majority:
                 # Isolation is evidence against a node, so it must not extend to the next sample like the excuses above.
                 task_history.isolated.add(name, now_ns - SAMPLE_NS, now_ns)
         self._scheduler.after(SAMPLE_NS, self._sample)

@@ -132,7 +132,7 @@ class Site:
         self.received: list[Any] = []
         self._host = self.node.connect(mesh.definition(ACTOR, type_name))
         if applies_parts:
-            self.node.runtime.host_applies_parts(self._host.id, applies_edits=applies_edits)
+            self.node.runtime.host_supports(self._host.id, parts=True, edits=applies_edits)
 
     def call(self) -> int:
         return self.node.call(ACTOR, "add")

@@ -130,8 +130,8 @@ class Calls(RuleBasedStateMachine):
     def publish(self) -> None:
         """Exchanges the lists of hosted actors, which may be stale until then."""
         a, b = self.nodes.values()
-        a.runtime.remote_offers_changed({"b": b.runtime.offers()})
-        b.runtime.remote_offers_changed({"a": a.runtime.offers()})
+        a.runtime.remote_offers_changed({"b": b.runtime.reports.offers()})
+        b.runtime.remote_offers_changed({"a": a.runtime.reports.offers()})
 
     @precondition(lambda self: not self.is_linked)
     @rule()
@@ -210,8 +210,8 @@ class Calls(RuleBasedStateMachine):
         self._check_state(nodes)
         self._check_copies()
         for node in nodes:
-            node.runtime.drain()
-            assert node.runtime.is_drained
+            node.runtime.shutdown.drain()
+            assert node.runtime.shutdown.is_drained
 
     def _check_state(self, nodes: list[Node]) -> None:
         for node in nodes:

@@ -149,7 +149,7 @@ class Documents:
             pending=self._pending,
             batcher=self._batcher,
             level=self._level,
-            is_reached=self._engine.runtime.reaches,
+            is_reached=self._engine.runtime.reports.reaches,
             on_idle=self._idle,
         )
 

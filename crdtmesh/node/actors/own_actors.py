@@ -231,7 +231,7 @@ class OwnActors:
     def _has_registered(self) -> bool:
         if self._registrations.python is not None and self._registrations.python.has_registered:
             return True
-        return self._engine is not None and not self._engine.runtime.awaits_host
+        return self._engine is not None and not self._engine.runtime.startup.awaits_host
 
     def _refused(self) -> None:
         self._is_refused = True

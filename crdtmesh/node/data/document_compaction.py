@@ -103,7 +103,7 @@ class DocumentCompaction:
 
     def _is_owner(self, key: EntryKey) -> bool:
         voters = self._engine.replica.voters(key.system) or [self._node]
-        present = [voter for voter in voters if voter == self._node or self._engine.runtime.reaches(voter)]
+        present = [voter for voter in voters if voter == self._node or self._engine.runtime.reports.reaches(voter)]
         return owner(address_of(key.system, key.key), present, self._placement_key) == self._node
 
 

@@ -18,7 +18,7 @@ from crdtmesh.runtime.definition import OPAQUE_TYPE, ActorDefinition
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
 from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
-from crdtmesh.runtime.registry.kernel import Kernel, Need
+from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.state.history.archiving import check_interval_ms
 from crdtmesh.runtime.state.history.reading import EventsLost, entries_of, has_events_before, tail_in
 from crdtmesh.runtime.turns.history_writes import history_time_ms, may_truncate
@@ -97,7 +97,7 @@ class RetentionSweep:
             return ()
         kernel = self._kernel
         if last := tail_in(kernel.replica, key).last:
-            kernel.delegate(Need.EVENTS_LOST, EventsLost(key, last, True), kernel.now_ns)
+            kernel.upward.events_lost(EventsLost(key, last, True), kernel.now_ns)
         return [*entries_of(kernel.replica, key), *replaced_values_of(kernel.replica, key)]
 
     def _schedule_next(self, key: EntryKey) -> None:
@@ -124,7 +124,7 @@ class RetentionSweep:
             if not isinstance(answer, CallFailure):
                 self._truncate(state, history_ms, writes - 1)
 
-        kernel.delegate(Need.FOLD, address_of(state.system, state.key), kernel.now_ns)
+        kernel.upward.activate_to_fold(address_of(state.system, state.key), kernel.now_ns)
         self._workflows.change(Update(state, (), wants_value=False), (), now_ns=kernel.now_ns, done=go_on)
 
 

@@ -9,7 +9,7 @@ from typing import Final
 
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import ErrorCode, Outcome
-from crdtmesh.runtime.registry.kernel import Kernel, Need
+from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TurnKind, TurnPhase
 from crdtmesh.runtime.registry.records import Activation, Caller, Turn
 from crdtmesh.runtime.routing.lifecycle import Lifecycle
@@ -160,7 +160,7 @@ class CallCancellation:
         on to another actor, that call is cancelled.
         """
         if turn.phase is TurnPhase.HELD:
-            self._kernel.delegate(Need.UNROUTE, turn, self._kernel.now_ns)
+            self._kernel.upward.unroute(turn, self._kernel.now_ns)
         if turn.phase is not TurnPhase.DISPATCHED:
             return
         if turn.activation is not None:

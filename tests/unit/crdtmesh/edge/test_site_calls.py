@@ -106,6 +106,6 @@ async def test_caller_cannot_invoke_a_method_that_has_only_follows() -> None:
         assert refusal("client", "count") is None
 
         at_peer = Announcements("b")
-        at_peer.set_entry("a", announcement(b"1", runtime.offers()).arguments[0])
+        at_peer.set_entry("a", announcement(b"1", runtime.reports.offers()).arguments[0])
         at_peer.set_live({"a": b"1".hex()})
         assert [{"count"}] == [offer.event_only for offer in at_peer.offers()["a"]]

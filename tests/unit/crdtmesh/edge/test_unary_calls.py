@@ -145,7 +145,7 @@ async def test_call_in_flight_is_listed_with_its_caller(bench: Bench) -> None:
     bench.call()
     await bench.engine.flushed()
 
-    [call], count = bench.engine.woken().open_calls(10)
+    [call], count = bench.engine.woken().reports.open_calls(10)
     assert ("client/shop", ECHO, "running", 1) == (
         bench.engine.caller_names.of(call.cause),
         call.actor,
@@ -154,7 +154,7 @@ async def test_call_in_flight_is_listed_with_its_caller(bench: Bench) -> None:
     )
     bench.engine.host_answered(bench.host, [(bench.batches[0][0], "t", b"p", ())], [])
     await bench.engine.flushed()
-    assert ([], 0) == bench.engine.woken().open_calls(10)
+    assert ([], 0) == bench.engine.woken().reports.open_calls(10)
 
 
 async def test_a_call_that_outlasts_its_node_is_unknown(bench: Bench) -> None:

@@ -75,7 +75,7 @@ class Cluster:
         for name, node in self.nodes.items():
             if name != owner:
                 node.lose(self.hosts[name])
-                node.runtime.remote_offers_changed({owner: self.nodes[owner].runtime.offers()})
+                node.runtime.remote_offers_changed({owner: self.nodes[owner].runtime.reports.offers()})
                 node.runtime.peer_up(owner)
                 self.nodes[owner].runtime.peer_up(name)
 

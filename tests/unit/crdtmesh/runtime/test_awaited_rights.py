@@ -15,13 +15,13 @@ def restarted() -> Node:
     node = Node()
     node.update(KEY, "increment", 10)
     node.update(KEY, "transfer", GONE, 10)
-    node.runtime.await_rights([KEY])
+    node.runtime.startup.await_rights([KEY])
     return node
 
 
 def take_back(node: Node) -> None:
     node.update(KEY, "reclaim", GONE)
-    node.runtime.at(node.now_ns, node.wall_ms).await_rights(())
+    node.runtime.at(node.now_ns, node.wall_ms).startup.await_rights(())
     node.advance(0)
 
 
@@ -61,6 +61,6 @@ def test_caller_with_a_short_timeout_is_told_that_rights_are_being_reclaimed() -
 def test_update_is_refused_if_no_majority_returns_the_rights_in_time() -> None:
     node = restarted()
     lacking = node.update(KEY, "decrement", 3)
-    node.runtime.at(node.now_ns, node.wall_ms).await_rights(())
+    node.runtime.at(node.now_ns, node.wall_ms).startup.await_rights(())
     node.advance(0)
     assert ErrorCode.INVALID_OPERATION == node.failure(lacking).code

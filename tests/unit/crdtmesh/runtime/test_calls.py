@@ -292,13 +292,13 @@ def test_draining_refuses_new_calls_and_ends_when_accepted_calls_have_replies() 
     node = Node()
     host = node.connect()
     old = node.call(STOCK, "increment")
-    node.runtime.drain()
+    node.runtime.shutdown.drain()
     new = node.call(STOCK, "increment")
     assert (ErrorCode.DRAINING, NOT_APPLIED) == node.failure(new)[1:3]
-    assert not node.runtime.is_drained
+    assert not node.runtime.shutdown.is_drained
     host.run_all()
     assert node.reply(old)
-    assert node.runtime.is_drained
+    assert node.runtime.shutdown.is_drained
 
 
 def test_extra_fields_of_a_call_reach_the_host_unchanged() -> None:
@@ -357,7 +357,7 @@ def test_definitions_without_a_host_are_dropped_first_and_excess_definitions_are
     node.connect(*SHOP)
     with pytest.raises(RegistrationRefused, match="definitions_max=3"):
         node.connect(definition(ActorAddress("shop", "one-more")))
-    assert [item.address for item in node.runtime.offers()] == sorted([STOCK, LIST, ECHO])
+    assert [item.address for item in node.runtime.reports.offers()] == sorted([STOCK, LIST, ECHO])
 
 
 @pytest.mark.parametrize("name", ["crdtmesh.write", "crdtmesh.read"])

@@ -23,7 +23,7 @@ def request(host, workflow):
 def test_incomplete_node_warns_if_a_held_turn_outlasts_the_default_timeout(timeout_ms, warnings):
     node = keeping()
     node.enlist("b", "c")
-    node.runtime.await_state(Join(missing="the source is gone"))
+    node.runtime.startup.await_state(Join(missing="the source is gone"))
     host = node.connect(*SHOP)
     node.advance(1_000)
     node.call(ECHO, "echo", timeout_ms=timeout_ms)

@@ -41,7 +41,7 @@ def test_stopped_actor_is_passivated_and_its_next_call_finds_the_state_unchanged
     node.call(STOCK, "increment")
     host.run_all()
     assert STATE_CHANGED == node.reply(stop(node)).type_url
-    assert 0 == node.runtime.active
+    assert 0 == node.runtime.reports.active
     host.take()
     assert [STOCK] == host.released
     call = node.call(STOCK, "increment")
@@ -89,14 +89,14 @@ def test_stop_reaches_the_actor_on_every_node_that_has_it() -> None:
     call = stop(a)
     deliver(a, b)
     assert STATE_CHANGED == a.reply(call).type_url
-    assert [0, 0] == [a.runtime.active, b.runtime.active]
+    assert [0, 0] == [a.runtime.reports.active, b.runtime.reports.active]
 
 
 def test_stop_has_an_unknown_outcome_if_a_node_is_unreachable() -> None:
     a, b = Node("a"), Node("b")
     b.connect()
     a.connect()
-    offers = b.runtime.offers()
+    offers = b.runtime.reports.offers()
     a.runtime.remote_offers_changed({"b": offers})
     failure = a.failure(stop(a))
     assert (ErrorCode.PEER_LOST, Outcome.UNKNOWN) == (failure.code, failure.outcome)
@@ -126,7 +126,7 @@ def test_client_can_not_give_a_command_by_calling_its_name(command: str) -> None
     node.call(STOCK, "increment")
     host.run_all()
     assert ErrorCode.UNKNOWN_ACTION is node.failure(node.call(STOCK, command)).code
-    assert 1 == node.runtime.active
+    assert 1 == node.runtime.reports.active
 
 
 # --- topics
@@ -158,7 +158,7 @@ def test_subscribers_on_another_node_share_one_forwarded_message() -> None:
     b.runtime.subscribe(CallerId(7), NEWS)
     b.runtime.subscribe(CallerId(8), NEWS)
     link(a, b)
-    a.runtime.remote_offers_changed({}, {"b": b.runtime.topics()})
+    a.runtime.remote_offers_changed({}, {"b": b.runtime.subscribers.topics()})
     publish(a, host, b"1")
     assert 1 == len(a.calls_to_peers)
     deliver(a, b)
@@ -178,7 +178,7 @@ def test_first_and_last_subscriber_of_a_topic_change_the_announcement() -> None:
             runtime.subscribe(CallerId(number), NEWS)
         else:
             runtime.unsubscribe(CallerId(number))
-        changes.append((runtime.take_events() == [OffersChanged()], list(runtime.topics())))
+        changes.append((runtime.take_events() == [OffersChanged()], list(runtime.subscribers.topics())))
     assert [(True, [NEWS]), (False, [NEWS]), (False, [NEWS]), (True, [])] == changes
 
 
@@ -187,7 +187,7 @@ def test_invalid_topic_name_is_refused(topic: str) -> None:
     runtime = Node().runtime
     with pytest.raises(RegistrationRefused, match="topic"):
         runtime.subscribe(CallerId(7), Topic(SYSTEM, topic))
-    assert [] == list(runtime.topics())
+    assert [] == list(runtime.subscribers.topics())
 
 
 def test_subscriber_above_the_limit_is_refused() -> None:

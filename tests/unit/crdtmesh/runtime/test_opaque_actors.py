@@ -52,7 +52,7 @@ def pair(actor: ActorDefinition = DEFINITION) -> tuple[Node, Node, Host, Host]:
     hosts = {node.name: node.connect(actor) for node in (a, b)}
     voters(a, b)
     a.call(TILL, "echo")
-    owner, other = (a, b) if a.runtime.active else (b, a)
+    owner, other = (a, b) if a.runtime.reports.active else (b, a)
     deliver(a, b)
     answer(hosts[owner.name])
     deliver(a, b)
@@ -215,7 +215,7 @@ def test_call_waits_until_a_dead_owner_is_declared_dead() -> None:
 def test_activation_moves_when_a_better_owner_appears() -> None:
     owner, other, host, second = pair(CARELESS)
     unlink(owner, other)
-    late = other.runtime.offers()
+    late = other.runtime.reports.offers()
     # The node that is not the owner believes that it is alone for a while, and runs the actor.
     other.runtime.remote_offers_changed({})
     other.call(TILL, "echo")
@@ -336,7 +336,7 @@ def test_eager_actor_is_set_up_at_its_registration_by_its_owner_alone() -> None:
     first = a.connect(*actors)
     deliver(a, b)
     assert 20 == len(first.take())
-    b.runtime.remote_offers_changed({"a": a.runtime.offers()})
+    b.runtime.remote_offers_changed({"a": a.runtime.reports.offers()})
     second = b.connect(*actors)
     deliver(a, b)
     assert 2 <= len(second.take()) <= 18

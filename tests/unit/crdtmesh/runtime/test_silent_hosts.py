@@ -7,7 +7,7 @@ from tests.unit.crdtmesh.runtime.mesh import CALLER, ECHO, Node, definition
 
 
 def silent(node):
-    return [each.action for each in node.runtime.silent_hosts()]
+    return [each.action for each in node.runtime.reports.silent_hosts()]
 
 
 def busy_host(**changes):

@@ -42,7 +42,7 @@ class ProjectionHost:
         self.node = node
         self.host = node.connect(sales())
         if chains:
-            node.runtime.host_chains_turns(self.host.id)
+            node.runtime.host_supports(self.host.id, chains=True)
         self.fate = lambda event: ""
         self.obeys_chains = True
         self.has_effects = False

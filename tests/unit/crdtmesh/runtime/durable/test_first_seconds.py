@@ -23,7 +23,7 @@ def test_call_starts_at_one_node_as_soon_as_the_peers_have_announced_their_actor
     run(1_000, a, b)
     assert [[], []] == [host.take() for host in hosts]
     for node, other in ((a, b), (b, a)):
-        node.runtime.remote_offers_changed({other.name: other.runtime.offers()})
+        node.runtime.remote_offers_changed({other.name: other.runtime.reports.offers()})
     run(100, a, b)
     assert [0, 1] == sorted(len(host.take()) for host in hosts)
 

@@ -76,7 +76,7 @@ def test_resumed_node_waits_for_the_task_that_runs_elsewhere(task_ms):
     stall.finish(stall.owner)
     stall.cluster.run(3_000)
     assert (2, 2) == stall.started()
-    assert [] == list(stall.cluster[stall.owner].runtime.pending_work())
+    assert [] == list(stall.cluster[stall.owner].runtime.reports.pending_work())
 
 
 @pytest.mark.slow
@@ -119,7 +119,7 @@ def test_resumed_node_does_not_wait_for_a_task_whose_write_it_has_preempted(monk
     for _ in range(3):
         stall.finish(stall.owner)
         stall.cluster.run(5_000)
-    assert [] == list(stall.cluster[stall.owner].runtime.pending_work())
+    assert [] == list(stall.cluster[stall.owner].runtime.reports.pending_work())
 
 
 @pytest.mark.slow
@@ -134,7 +134,7 @@ def test_resumed_node_does_not_wait_for_a_task_whose_route_it_holds():
         stall.finish(stall.owner)
     stall.cluster.run(3_000)
     assert (3, 2) == stall.started()
-    assert [] == list(stall.cluster[stall.owner].runtime.pending_work())
+    assert [] == list(stall.cluster[stall.owner].runtime.reports.pending_work())
 
 
 def test_call_without_a_majority_fails_after_five_seconds_although_it_waits_for_links():

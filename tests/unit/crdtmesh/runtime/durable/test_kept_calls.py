@@ -162,4 +162,4 @@ def test_turn_whose_call_would_exceed_a_remote_backlog_fails_and_changes_nothing
 
     assert "remote_backlog_max" in node.failure(call).message
     assert 1 == node.value(STOCK_KEY)
-    assert 1 == len(list(node.runtime.pending_work()))
+    assert 1 == len(list(node.runtime.reports.pending_work()))

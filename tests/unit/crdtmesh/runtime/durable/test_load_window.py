@@ -20,7 +20,7 @@ def test_due_calls_wait_for_earlier_loads_but_not_for_handlers_and_hold_up_no_st
 
     a.advance(10)  # the other voter has not responded yet
     assert [ECHO] == [turn.actor for turn in host.take()]
-    assert LOADS_MAX + 1 == a.runtime.active
+    assert LOADS_MAX + 1 == a.runtime.reports.active
 
     run(500, a, b)
     assert set(carts) == {turn.actor for turn in host.take()}

@@ -59,4 +59,4 @@ def test_all_work_counts_as_open_until_the_index_is_built_after_a_start(monkeypa
     mesh.wait(1_000, step_ms=100)
 
     assert not work.can_run(b"12345678")
-    assert [True] * 3 == [work.can_run(pin_of(call.key)) for call in mesh["a"].runtime.pending_work()]
+    assert [True] * 3 == [work.can_run(pin_of(call.key)) for call in mesh["a"].runtime.reports.pending_work()]

@@ -15,7 +15,7 @@ class GossipingCluster(Cluster):
     def announce(self):
         for name in self.nodes:
             others = [node for node in self.nodes.values() if node.name not in name + self.unannounced]
-            self.runtime(name).remote_offers_changed({node.name: node.runtime.offers() for node in others})
+            self.runtime(name).remote_offers_changed({node.name: node.runtime.reports.offers() for node in others})
 
     def leave_one_link(self, name, peer):
         self.isolate(name)

@@ -35,7 +35,7 @@ def emit(shop, cart, count, action="add"):
 
 
 def lag_of(shop):
-    (lag,) = shop.node.runtime.projection_lags()
+    (lag,) = shop.node.runtime.projections.lags()
     return lag.pending, lag.is_lower_bound
 
 

@@ -33,14 +33,14 @@ def test_unreadable_task_uses_no_attempt_and_is_reported_until_its_host_is_repla
         cannot_read(old)
         node.advance(TRANSIENT_DELAY_MS)
     cannot_read(old)
-    assert ["unknown field 'note'"] == [report.message for report in node.runtime.unreadable_work()]
+    assert ["unknown field 'note'"] == [report.message for report in node.runtime.reports.unreadable_work()]
 
     node.lose(old)
     new = node.connect(definition(ECHO))
     node.advance(TRANSIENT_DELAY_MS)
     (extra,) = [extra for batch in node.turns[new.id] for _, extra in batch.extras]
     assert ATTEMPT_METADATA not in extra.metadata
-    assert [] == node.runtime.unreadable_work()
+    assert [] == node.runtime.reports.unreadable_work()
 
 
 @each_kind
@@ -94,7 +94,7 @@ def test_unreadable_message_waits_whether_its_consumer_is_local_or_at_a_peer():
     run(1_000, a, b)
     for host in hosts:
         cannot_read(host)
-    assert [1, 1] == [len(node.runtime.unreadable_work()) for node in (a, b)]
+    assert [1, 1] == [len(node.runtime.reports.unreadable_work()) for node in (a, b)]
 
     run(TRANSIENT_DELAY_MS + 1_000, a, b)
     batches = [batch for host in hosts for batch in host.node.turns.get(host.id, ())]

@@ -8,7 +8,7 @@ def cluster_with_crashed_c():
     """Returns a cluster in which `c` refuses connections, and `a` still lists it as alive."""
     cluster = Cluster()
     cluster.isolate("c")
-    cluster.runtime("a").remote_offers_changed({name: cluster[name].runtime.offers() for name in "bc"}, {}, [])
+    cluster.runtime("a").remote_offers_changed({name: cluster[name].runtime.reports.offers() for name in "bc"}, {}, [])
     for name in "ab":
         cluster.runtime(name).peer_silent("c", Silence(cluster[name].now_ns, is_refused=True))
     cluster.run(1_000)

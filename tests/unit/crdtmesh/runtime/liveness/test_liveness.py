@@ -39,7 +39,7 @@ def test_node_does_not_count_its_own_vote_for_a_stopping_peer():
     cluster = cluster_with_a_job_at_c()
     refuse_connections_of(cluster, "a")
     cluster.run(4_000)
-    cluster.runtime("b").drain()
+    cluster.runtime("b").shutdown.drain()
     for _ in range(20):
         cluster.run(250)
         assert not cluster["a"].runtime.liveness.is_lost("c")

@@ -115,8 +115,8 @@ def test_cancelled_call_is_cancelled_where_it_was_routed_to() -> None:
     answer(second, turn, b"too late")
     deliver(a, b)
     assert a.outcome(call) is None
-    a.runtime.drain()
-    assert a.runtime.is_drained
+    a.runtime.shutdown.drain()
+    assert a.runtime.shutdown.is_drained
 
 
 def test_failure_of_a_route_is_unknown_since_the_first_actor_ran() -> None:
@@ -169,12 +169,12 @@ def test_draining_node_finishes_what_it_began() -> None:
     node = Node()
     host = node.connect(*ACTORS)
     call = node.call(ECHO, "echo")
-    node.runtime.drain()
+    node.runtime.shutdown.drain()
     answer(host, one(host), b"first", route(RouteKind.PIPE, NEXT))
-    assert not node.runtime.is_drained
+    assert not node.runtime.shutdown.is_drained
     answer(host, one(host), b"second")
     assert b"second" == node.reply(call).payload
-    assert node.runtime.is_drained
+    assert node.runtime.shutdown.is_drained
 
 
 def listener(name: str, *channels: Channel, **changes: Any) -> ActorDefinition:

@@ -101,7 +101,7 @@ def test_second_registration_moves_the_actor_when_its_turns_in_flight_are_done()
     assert node.reply(first)
     assert b"1" == node.reply(second).payload
     assert [STOCK] == old.released
-    assert [False, False, True] == ["count" in offer.actions for offer in node.runtime.offers()]
+    assert [False, False, True] == ["count" in offer.actions for offer in node.runtime.reports.offers()]
 
 
 def test_definition_reverts_to_the_remaining_host_when_the_newer_host_is_lost() -> None:
@@ -129,13 +129,15 @@ def test_registration_with_another_type_works_on_another_entry() -> None:
 
 def test_node_offers_the_actors_that_have_a_host_and_announces_each_change() -> None:
     node = Node()
-    assert [] == list(node.runtime.offers())
+    assert [] == list(node.runtime.reports.offers())
     node.runtime.register([definition(ActorAddress("shop", "dormant"))])
     host = node.connect()
-    assert sorted(item.address for item in SHOP) == [offer.address for offer in node.runtime.offers()]
-    assert ["", "crdtmesh.v1.ORSet", "crdtmesh.v1.PNCounter"] == [offer.state_type for offer in node.runtime.offers()]
+    assert sorted(item.address for item in SHOP) == [offer.address for offer in node.runtime.reports.offers()]
+    assert ["", "crdtmesh.v1.ORSet", "crdtmesh.v1.PNCounter"] == [
+        offer.state_type for offer in node.runtime.reports.offers()
+    ]
     node.lose(host)
-    assert [] == list(node.runtime.offers())
+    assert [] == list(node.runtime.reports.offers())
     assert [OffersChanged(), OffersChanged()] == node.events
 
 
@@ -155,7 +157,7 @@ def test_longest_idle_actors_are_evicted_at_the_activation_limit() -> None:
     host.run_all()
     assert node.reply(call)
     assert [actors[1]] == host.released
-    assert (2, 1) == (node.runtime.active, node.runtime.evicted_count)
+    assert (2, 1) == (node.runtime.reports.active, node.runtime.reports.evicted_count)
 
 
 def test_new_activation_is_refused_at_the_limit_while_all_activations_are_busy() -> None:
@@ -187,7 +189,7 @@ def test_memory_pressure_evicts_a_tenth_of_the_actors_but_no_busy_actor() -> Non
     assert actors[:3] == host.released
     for _ in range(40):
         node.runtime.at(node.now_ns, node.wall_ms).relieve()
-    assert 10 == node.runtime.active
+    assert 10 == node.runtime.reports.active
 
 
 def test_leaving_host_finishes_its_turns_and_queued_calls_go_to_another_host() -> None:

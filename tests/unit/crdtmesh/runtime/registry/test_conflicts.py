@@ -38,7 +38,9 @@ def test_first_host_wins_a_conflict_and_both_hosts_are_notified(other: ActorDefi
     node.flush()
     assert [(STOCK, (first.id,))] == [event[:2] for event in conflicts(node)]
     assert node.reply(call)
-    assert ["stock"] == [offer.address.name for offer in node.runtime.offers()], "the refused host adds no offer"
+    assert ["stock"] == [offer.address.name for offer in node.runtime.reports.offers()], (
+        "the refused host adds no offer"
+    )
     node.call(STOCK, "increment")
     first.run_all()
     assert 2 == node.value(STOCK_KEY)
@@ -79,13 +81,13 @@ def test_host_may_register_its_own_actor_as_something_else() -> None:
     node = Node()
     host = node.connect(COUNTER)
     node.runtime.at(node.now_ns, node.wall_ms).host_connected(host.id, [SET])
-    assert ["crdtmesh.v1.ORSet"] == [offer.state_type for offer in node.runtime.offers()]
+    assert ["crdtmesh.v1.ORSet"] == [offer.state_type for offer in node.runtime.reports.offers()]
 
 
 def test_host_on_another_node_wins_a_conflict_and_is_notified() -> None:
     a, b = Node("a"), Node("b")
     first = a.connect(COUNTER)
-    b.runtime.remote_offers_changed({"a": a.runtime.offers()})
+    b.runtime.remote_offers_changed({"a": a.runtime.reports.offers()})
     a.runtime.peer_up("b")
     b.runtime.peer_up("a")
     with pytest.raises(DefinitionConflict, match="as node a has it"):

@@ -77,7 +77,7 @@ def test_call_does_not_spawn_an_instance_with_an_invalid_name(name: str, schedul
     failure = node.failure(node.call(ActorAddress(SYSTEM, name, "customer"), "echo", extra=extra))
     assert (ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED) == failure[1:3]
     assert "actor name of" in failure.message
-    assert not node.runtime.active
+    assert not node.runtime.reports.active
     assert [] == [entry.key for entry in node.replica.entries("_mesh", "s")]
 
 
@@ -161,13 +161,13 @@ def test_forgotten_instance_is_passivated_and_its_name_no_longer_resolves() -> N
     node.call(BARE, "echo")
     answer(host, b"1")
     node.flush()
-    assert 1 == node.runtime.active
+    assert 1 == node.runtime.reports.active
 
     node.update(KEY, "clear")  # a deletion removes the state first
     assert EVE == node.runtime.instances.resolve(BARE)
     assert node.runtime.at(node.now_ns, node.wall_ms).forget(EVE)
     node.flush()
-    assert 0 == node.runtime.active
+    assert 0 == node.runtime.reports.active
     assert BARE == node.runtime.instances.resolve(BARE)
     assert not node.runtime.at(node.now_ns, node.wall_ms).forget(EVE)
 
@@ -211,4 +211,4 @@ def test_deleting_an_instance_does_not_scan_the_other_activations() -> None:
     assert node.runtime.at(node.now_ns, node.wall_ms).forget(EVE)
     node.flush()
 
-    assert (1, False) == (node.runtime.active, EVE in lifecycle.activations)
+    assert (1, False) == (node.runtime.reports.active, EVE in lifecycle.activations)

@@ -50,4 +50,4 @@ def test_host_of_a_matching_actor_works_on_the_replicated_type() -> None:
     call = node.call(STOCK, "increment")
     host.run_all()
     assert node.reply(call)
-    assert ["crdtmesh.v1.PNCounter"] == [offer.state_type for offer in node.runtime.offers()]
+    assert ["crdtmesh.v1.PNCounter"] == [offer.state_type for offer in node.runtime.reports.offers()]

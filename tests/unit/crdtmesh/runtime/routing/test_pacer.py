@@ -93,7 +93,7 @@ def loads_in_flight(source, count):
     if source == "durable message":
         publish(node, is_kept=True)
     passes(node)
-    return node.runtime.active - len(host.take())
+    return node.runtime.reports.active - len(host.take())
 
 
 @pytest.mark.parametrize("source", ["message", "timer", "delayed call", "durable message"])
@@ -108,7 +108,7 @@ def started_by_one_pass(source, count):
     if source == "message":
         publish(node)
     node.advance(HOUR_MS)
-    return node.runtime.active
+    return node.runtime.reports.active
 
 
 @pytest.mark.parametrize("source", ["message", "timer"])
@@ -126,9 +126,9 @@ def test_durable_messages_of_one_batch_do_not_depend_on_the_number_of_instances(
     seal = node.runtime.seal
 
     def count_starts():
-        before = node.runtime.active
+        before = node.runtime.reports.active
         seal()
-        started.append(node.runtime.active - before)
+        started.append(node.runtime.reports.active - before)
 
     node.runtime.seal = count_starts
     passes(node)
@@ -199,7 +199,7 @@ def test_node_paces_the_loads_for_the_messages_of_a_peer():
     publish(a, b"second")
     b.is_disk_held = True
     passes(a, b)
-    assert LOADS_MAX == b.runtime.active
+    assert LOADS_MAX == b.runtime.reports.active
     b.is_disk_held = False
     assert {instance: [b"first", b"second"] for instance in instances} == handled(host, a, b)
 
@@ -233,7 +233,7 @@ def test_messages_that_waited_for_a_host_are_paced_when_it_returns():
     passes(node, count=6)
     host = node.connect(template())
     node.advance(500)
-    assert LOADS_MAX == node.runtime.active
+    assert LOADS_MAX == node.runtime.reports.active
     assert set(instances) == set(handled(host, node))
 
 
@@ -297,7 +297,7 @@ def test_waiting_message_does_not_create_a_deleted_instance_again(waits_at):
     deliver(a, b)
     b.runtime.forget(last)
     assert set(others) == set(handled(host, a, b))
-    assert 0 == a.runtime.call_count
+    assert 0 == a.runtime.reports.call_count
 
 
 @pytest.mark.parametrize("waits_at", ["sender", "owner"])
@@ -311,7 +311,7 @@ def test_flush_starts_a_message_despite_a_full_lane_and_waits_for_its_handler(wa
     flushed = []
     a.runtime.paced_calls.flush(last, lambda: flushed.append(last))
     passes(a, b)
-    assert LOADS_MAX + 1 == b.runtime.active
+    assert LOADS_MAX + 1 == b.runtime.reports.active
     assert [] == flushed
     b.is_disk_held = False
     assert MANY == len(handled(host, a, b))
@@ -328,7 +328,7 @@ def test_peer_flushes_the_message_of_its_publisher():
     b.runtime.paced_calls.find_publishers([last], publishers.append)
     b.runtime.paced_calls.flush_at("a", last, lambda: flushed.append(last))
     passes(a, b)
-    assert LOADS_MAX + 1 == b.runtime.active
+    assert LOADS_MAX + 1 == b.runtime.reports.active
     assert [] == flushed
     b.is_disk_held = False
     handled(host, a, b)
@@ -345,22 +345,22 @@ def test_drain_waits_for_the_backlog():
     node, host = alone()
     spawn(node)
     publish(node)
-    node.runtime.drain()
-    assert not node.runtime.is_drained
+    node.runtime.shutdown.drain()
+    assert not node.runtime.shutdown.is_drained
     assert MANY == len(handled(host, node))
-    assert node.runtime.is_drained
+    assert node.runtime.shutdown.is_drained
 
 
 def test_drain_that_times_out_reports_the_dropped_messages():
     node, _ = alone()
     spawn(node)
     publish(node)
-    node.runtime.drain()
+    node.runtime.shutdown.drain()
     node.advance(1)
-    node.runtime.end_drain()
+    node.runtime.shutdown.end_drain()
     passes(node)
     assert MessagesDropped(MANY - LOADS_MAX, is_shutdown=True) in node.events
-    assert LOADS_MAX == node.runtime.active
+    assert LOADS_MAX == node.runtime.reports.active
 
 
 def test_full_backlog_refuses_a_message_and_delivers_the_earlier_ones(monkeypatch):
@@ -372,10 +372,10 @@ def test_full_backlog_refuses_a_message_and_delivers_the_earlier_ones(monkeypatc
     failure = node.failure(publish(node, b"third"))
     assert ErrorCode.MAILBOX_FULL == failure.code
     assert Outcome.NOT_APPLIED == failure.outcome
-    assert 1 == node.runtime.overflowed_messages()
+    assert 1 == node.runtime.reports.overflowed_messages()
     assert {instance: [b"first", b"second"] for instance in instances} == handled(host, node)
     node.advance(HOUR_MS)
-    assert 0 == node.runtime.overflowed_messages()
+    assert 0 == node.runtime.reports.overflowed_messages()
 
 
 def test_timers_that_wait_at_a_crash_run_after_the_restart():

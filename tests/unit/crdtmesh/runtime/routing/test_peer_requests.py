@@ -22,7 +22,7 @@ class Pair:
             Node(name, peer_calls_max=LIMIT, calls_max=calls) for name, calls in (("a", 99), ("b", LIMIT))
         )
         self.b.connect(definition(ECHO))
-        self.a.runtime.remote_offers_changed({"b": self.b.runtime.offers()})
+        self.a.runtime.remote_offers_changed({"b": self.b.runtime.reports.offers()})
         self.a.runtime.peer_up("b")
         self.b.runtime.peer_up("a")
         self.requests = self.a.runtime._requests
@@ -58,7 +58,7 @@ class Pair:
 @pytest.mark.parametrize("kind", RequestKind)
 def test_request_to_a_stopping_peer_fails_and_runs_nowhere(kind):
     pair = Pair()
-    pair.b.runtime.drain()
+    pair.b.runtime.shutdown.drain()
     pair.ask(Request(kind))
     pair.deliver()
     assert [(ErrorCode.DRAINING, Outcome.NOT_APPLIED)] == pair.failures()
@@ -161,11 +161,11 @@ def test_ask_all_reports_responses_and_failures_together():
 def test_stopping_node_waits_for_its_own_requests():
     pair = Pair()
     pair.ask(POLL)
-    pair.a.runtime.drain()
+    pair.a.runtime.shutdown.drain()
     pair.a.flush()
-    assert not pair.a.runtime.is_drained
+    assert not pair.a.runtime.shutdown.is_drained
     pair.deliver()
-    assert pair.a.runtime.is_drained
+    assert pair.a.runtime.shutdown.is_drained
 
 
 def test_request_is_sent_after_the_calls_of_its_iteration_with_an_id_of_its_own():
@@ -196,7 +196,7 @@ def test_plain_message_arrives_once_while_a_subscribed_peer_stops():
     for node in (pair.a, pair.b):
         node.runtime.subscribe(CallerId(7), topic)
     pair.a.runtime.remote_offers_changed({"b": []}, {"b": [topic]})
-    pair.b.runtime.drain()
+    pair.b.runtime.shutdown.drain()
     pair.a.runtime.publish(topic, message)
     pair.deliver()
     assert [(7, message)] == pair.a.messages

@@ -11,7 +11,7 @@ WITH_INIT = definition(STOCK, "PNCounter", actions=frozenset({"init", "echo"}), 
 def waiting_node(wait: Join) -> Node:
     node = Node()
     node.enlist("a")
-    node.runtime.await_state(wait)
+    node.runtime.startup.await_state(wait)
     return node
 
 
@@ -27,12 +27,12 @@ def test_actor_with_init_waits_longer_than_an_actor_without() -> None:
     node.advance(30_000)
     assert [] == run_turns(host)
 
-    node.runtime.at(node.now_ns, node.wall_ms).await_state(Join(is_fetching=True))
+    node.runtime.at(node.now_ns, node.wall_ms).startup.await_state(Join(is_fetching=True))
     node.advance(30_000)
     assert ["echo"] == run_turns(host)
-    assert [STOCK] == node.runtime.actors_awaiting_state()
+    assert [STOCK] == node.runtime.reports.actors_awaiting_state()
 
-    node.runtime.at(node.now_ns, node.wall_ms).await_state(Join())
+    node.runtime.at(node.now_ns, node.wall_ms).startup.await_state(Join())
     node.flush()
     assert ["init"] == run_turns(host)
 
@@ -50,13 +50,13 @@ def test_client_activates_a_waiting_actor_but_its_timer_does_not() -> None:
 def test_durable_call_that_a_peer_forwards_waits_for_the_state() -> None:
     # The tasks of its own queues need no such wait, because a node catches up before it acquires a queue.
     old, new = Node("a"), Node("b")
-    new.runtime.await_state(Join(is_fetching=True))
+    new.runtime.startup.await_state(Join(is_fetching=True))
     host = new.connect(WITH_INIT)
     link_voters(old, new)
     old.call(STOCK, "echo", extra=CallExtra({}, None, is_kept=True), timeout_ms=20_000)
     run(3_000, old, new)
     assert [] == run_turns(host)
 
-    new.runtime.at(new.now_ns, new.wall_ms).await_state(Join())
+    new.runtime.at(new.now_ns, new.wall_ms).startup.await_state(Join())
     run(1_000, old, new)
     assert ["init", "echo"] == run_turns(host) + run_turns(host)

@@ -165,7 +165,7 @@ class RetryMesh(Mesh):
         return [letter for letter in self.sender.runtime.dead_letters if letter.call.payload == WORK]
 
     def is_finished(self):
-        calls = [call for call in self.sender.runtime.pending_work() if OPERATION_METADATA in call.metadata]
+        calls = [call for call in self.sender.runtime.reports.pending_work() if OPERATION_METADATA in call.metadata]
         return not self.dead_letters() and not any(call.payload == WORK for call in calls)
 
     def retry(self, *, is_forced=False):

@@ -26,7 +26,7 @@ class SlowHost:
         self.node = Node(**options)
         self.id = self.node.connect(*map(definition, [ECHO, *CROWD])).id
         if reports:
-            self.node.runtime.host_reports_starts(self.id)
+            self.node.runtime.host_supports(self.id, starts=True)
         self.is_blocking = is_blocking
         self.queue: deque[tuple[int, str, bytes]] = deque()
         self.ran: list[bytes] = []

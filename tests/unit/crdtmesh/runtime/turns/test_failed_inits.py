@@ -40,7 +40,7 @@ def test_init_is_retried_with_a_backoff_until_it_succeeds(kind: dict) -> None:
     for second in range(60):
         if ["init", "echo"] == call(node, host, init_fails=second < 30):
             attempts.append(second)
-        assert ([(STOCK, "no database", False)] if second < 35 else []) == node.runtime.failed_inits()
+        assert ([(STOCK, "no database", False)] if second < 35 else []) == node.runtime.reports.failed_inits()
         node.advance(1_000)
     assert [0, 1, 3, 7, 15, 25, 35] == attempts
 
@@ -51,9 +51,9 @@ def test_init_is_not_retried_after_a_turn_has_changed_the_state(kind: dict, chan
     call(node, host, changes=changes)
     node.advance(2_000)
     assert ["echo"] == call(node, host)
-    assert [(STOCK, "no database", True)] == node.runtime.failed_inits()
+    assert [(STOCK, "no database", True)] == node.runtime.reports.failed_inits()
     node.advance(20_000)
-    assert [] == node.runtime.failed_inits()
+    assert [] == node.runtime.reports.failed_inits()
 
 
 def test_init_is_not_retried_after_a_direct_update() -> None:

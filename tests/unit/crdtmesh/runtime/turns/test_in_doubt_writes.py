@@ -45,7 +45,7 @@ def test_outbox_calls_are_relayed_if_the_preempted_activation_has_ended():
     answer(mesh.hosts["a"], "x", TurnEffects((), OpaqueState("t", b"1x"), asks(writer, ECHO)))
     mesh.call("b")  # takes a higher ballot, and its host never answers
     wait(mesh, 3)
-    assert 0 == writer.runtime.active
+    assert 0 == writer.runtime.reports.active
     mesh.join("ab", "ac")
     wait(mesh, 8)
     assert b"1x" == writer.reply(call).payload

@@ -32,7 +32,7 @@ def test_stop_of_an_actor_does_not_wait_for_its_stream_which_still_ends_with_the
     node.runtime.stop(CALLER, 99, ECHO)
     node.flush()
     assert node.reply(99)
-    node.runtime.host_draining(host.id, 0)
+    node.runtime.shutdown.host_draining(host.id, 0)
     node.runtime.host_leaving(host.id)
     node.advance(1_000)
     assert open_streams.ENDED == node.failure(idle).message
@@ -81,7 +81,7 @@ def test_shutdown_cancels_a_response_stream_but_not_an_upload(actor, stopping):
     if stopping == "host":
         far.runtime.host_leaving(host.id)
     else:
-        (far if stopping == "its node" else near).runtime.drain()
+        (far if stopping == "its node" else near).runtime.shutdown.drain()
     for node in (near, far):
         node.advance(1_000)
     deliver(near, far)
@@ -128,10 +128,10 @@ def test_opening_step_runs_until_it_is_old_or_its_host_must_leave(actor, stoppin
     deliver(near, far)
     advance(age_ms)
     if stopping == "host":
-        far.runtime.host_draining(host.id, drain_ms)
+        far.runtime.shutdown.host_draining(host.id, drain_ms)
         far.runtime.host_leaving(host.id)
     else:
-        (far if stopping == "its node" else near).runtime.drain(drain_ms)
+        (far if stopping == "its node" else near).runtime.shutdown.drain(drain_ms)
 
     advance(runs_ms - 100)
     assert near.outcome(opening) is None

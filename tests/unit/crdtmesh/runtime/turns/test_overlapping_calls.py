@@ -122,7 +122,7 @@ def test_host_with_a_hung_handler_gets_no_calls_until_it_has_ended(actor, has_ra
     for _ in range(2):
         node.call(actor, "add")
     assert [0, 2] == [len(host.take()) for host in (first, second)]
-    assert {HungActor(first.id, ECHO): 1} == node.runtime.hung_handlers()
+    assert {HungActor(first.id, ECHO): 1} == node.runtime.reports.hung_handlers()
 
     if has_raised:
         first.answer([], [(hung.number, "cancelled", ErrorCode.HANDLER_ERROR)])
@@ -131,7 +131,7 @@ def test_host_with_a_hung_handler_gets_no_calls_until_it_has_ended(actor, has_ra
     node.call(actor, "add")
 
     assert 1 == len(first.take())
-    assert {} == node.runtime.hung_handlers()
+    assert {} == node.runtime.reports.hung_handlers()
 
 
 def test_only_host_gets_calls_despite_a_hung_handler_and_is_forgotten_when_it_leaves():
@@ -143,7 +143,7 @@ def test_only_host_gets_calls_despite_a_hung_handler_and_is_forgotten_when_it_le
 
     node.lose(host)
 
-    assert {} == node.runtime.hung_handlers()
+    assert {} == node.runtime.reports.hung_handlers()
 
 
 @pytest.mark.parametrize(("is_peer_hung", "counts"), [(False, [0, 1]), (True, [1, 0])])
@@ -165,7 +165,7 @@ def test_announcement_says_that_an_actor_is_hung():
     node, announcements = Node("b", overdue_max_ms=1_000), Announcements("a")
     hang(node, node.connect(concurrent(8)))
 
-    announcements.set_entry("b", announcement(b"1", node.runtime.offers()).arguments[0])
+    announcements.set_entry("b", announcement(b"1", node.runtime.reports.offers()).arguments[0])
     announcements.set_live({"b": b"1".hex()})
 
     assert [True] == [offer.is_hung for offer in announcements.offers()["b"]]
@@ -392,8 +392,10 @@ def test_node_without_a_host_spreads_its_calls_over_its_peers():
     for peer in peers:
         a.runtime.peer_up(peer.name)
         peer.runtime.peer_up("a")
-        peer.runtime.remote_offers_changed({other.name: other.runtime.offers() for other in peers if other is not peer})
-    a.runtime.remote_offers_changed({peer.name: peer.runtime.offers() for peer in peers})
+        peer.runtime.remote_offers_changed(
+            {other.name: other.runtime.reports.offers() for other in peers if other is not peer}
+        )
+    a.runtime.remote_offers_changed({peer.name: peer.runtime.reports.offers() for peer in peers})
 
     for _ in range(6):
         a.call(ECHO, "echo")
@@ -410,7 +412,7 @@ def test_announcement_carries_the_concurrent_actions():
     node, announcements = Node("b"), Announcements("a")
     node.connect(concurrent(8, in_order=frozenset({"add"})))
 
-    announcements.set_entry("b", announcement(b"1", node.runtime.offers()).arguments[0])
+    announcements.set_entry("b", announcement(b"1", node.runtime.reports.offers()).arguments[0])
     announcements.set_live({"b": b"1".hex()})
 
     assert [ACTIONS - {"add"}] == [offer.concurrent_actions for offer in announcements.offers()["b"]]
@@ -426,7 +428,7 @@ def test_node_refuses_a_concurrent_actor_with_a_state():
 def test_lasting_overload_is_served_at_capacity_and_the_rest_refused(kind):
     node = Node()
     host = node.connect(concurrent(4, kind=kind))
-    node.runtime.host_reports_starts(host.id)
+    node.runtime.host_supports(host.id, starts=True)
     calls, running = [], []
     for step in range(130):
         for _ in range(6 if step < 100 else 0):
@@ -448,7 +450,7 @@ def test_lasting_overload_is_served_at_capacity_and_the_rest_refused(kind):
 def serial_node(name="a", **options):
     node = Node(name, **options)
     host = node.connect()
-    node.runtime.host_reports_starts(host.id)
+    node.runtime.host_supports(host.id, starts=True)
     return node
 
 

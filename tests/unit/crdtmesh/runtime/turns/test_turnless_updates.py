@@ -31,7 +31,7 @@ def test_update_has_no_turn_and_its_reply_waits_for_the_disk() -> None:
     node.sync()
 
     assert STATE_CHANGED == node.reply(call).type_url
-    assert 0 == node.runtime.call_count
+    assert 0 == node.runtime.reports.call_count
 
 
 def test_repeated_operation_id_changes_nothing_and_waits_for_the_first_write() -> None:
@@ -104,7 +104,7 @@ def test_cancelled_update_gets_no_reply_and_the_others_do() -> None:
 
     assert node.outcome(cancelled) is None
     assert STATE_CHANGED == node.reply(other).type_url
-    assert 0 == node.runtime.call_count
+    assert 0 == node.runtime.reports.call_count
 
 
 def test_updates_count_toward_the_limit_of_calls() -> None:
@@ -130,21 +130,21 @@ def test_call_id_of_a_waiting_update_is_refused() -> None:
 def test_draining_node_waits_for_an_update_and_refuses_the_next() -> None:
     node = held_node()
     call = node.update(KEY, "increment", 1)
-    node.runtime.drain()
+    node.runtime.shutdown.drain()
 
-    assert not node.runtime.is_drained
+    assert not node.runtime.shutdown.is_drained
     assert ErrorCode.DRAINING == node.failure(node.update(KEY, "increment", 1)).code
 
     node.sync()
 
     assert STATE_CHANGED == node.reply(call).type_url
-    assert node.runtime.is_drained
+    assert node.runtime.shutdown.is_drained
 
 
 def test_waiting_update_is_listed_as_an_open_call() -> None:
     node = held_node()
     node.update(KEY, "increment", 1)
-    calls, _ = node.runtime.open_calls(10)
+    calls, _ = node.runtime.reports.open_calls(10)
 
     assert [("visits", "confirming")] == [(each.actor.name, each.phase) for each in calls]
 

@@ -74,7 +74,7 @@ class Cluster:
     def announce(self):
         for name in self.nodes:
             peers = [node for node in self.nodes.values() if self.is_linked(name, node.name)]
-            offers = {node.name: node.runtime.offers() for node in peers if not node.replica.is_read_only}
+            offers = {node.name: node.runtime.reports.offers() for node in peers if not node.replica.is_read_only}
             read_only = [node.name for node in peers if node.replica.is_read_only]
             self.runtime(name).remote_offers_changed(offers, {}, read_only)
 

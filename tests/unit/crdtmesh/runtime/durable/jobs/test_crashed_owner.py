@@ -17,7 +17,7 @@ def crash_non_voter_with_a_job(*, is_local):
     job = cluster.job("a")._replace(is_local=is_local)
     cluster["a"].replica.apply(Update(records.key_of(job.id), records.operations(job)), wall_ms=cluster["a"].wall_ms)
     for name in "abc":
-        offers = {other: cluster[other].runtime.offers() for other in cluster.nodes if other != name}
+        offers = {other: cluster[other].runtime.reports.offers() for other in cluster.nodes if other != name}
         cluster.runtime(name).remote_offers_changed(offers)
         cluster.runtime(name).peer_silent("d", Silence(cluster[name].now_ns, is_refused=True))
     return cluster

@@ -56,7 +56,7 @@ def test_result_that_arrives_just_before_the_node_drains_is_stored():
     node, host = node_with_host()
     submit(node)
     node.runtime.host_answered(host.id, [(host.take()[0].number, TYPE_URL, b"done", ())])
-    node.runtime.drain()
+    node.runtime.shutdown.drain()
     node.flush()
     assert (TYPE_URL, b"done") == job(node).answer
 
@@ -150,7 +150,7 @@ def test_job_becomes_a_dead_letter_after_a_day_if_no_node_knows_its_actor_any_mo
     node, _ = node_with_host()
     other, render = Node("b"), ECHO._replace(name="render")
     other.connect(definition(render))
-    node.runtime.remote_offers_changed({"b": other.runtime.offers()})
+    node.runtime.remote_offers_changed({"b": other.runtime.reports.offers()})
     node.reply(submit(node, actor=render))
     node.runtime.remote_offers_changed({})
     node.runtime.instances.remote_offers.ever_offered = lambda _: is_away

@@ -18,7 +18,7 @@ def report(node):
     """Returns the warnings and the gauge `crdtmesh_work_rate_limited`, as they would be in ten minutes."""
     work = work_of(node.runtime, wall_ms=node.wall_ms + 600_000)
     (gauge,) = (family for family in work_families(work) if family.name == "crdtmesh_work_rate_limited")
-    return list(work_warnings(work, node.runtime.is_hosted)), sum(sample.value for sample in gauge.samples)
+    return list(work_warnings(work, node.runtime.reports.is_hosted)), sum(sample.value for sample in gauge.samples)
 
 
 def test_jobs_that_wait_for_their_rate_are_stuck_only_without_a_host():
@@ -39,7 +39,7 @@ def test_node_without_a_host_knows_the_rates_of_other_nodes():
     hosting, other = Node("a"), Node("b")
     hosting.connect(HOURLY)
     known = Announcements("b")
-    known.set_entry("a", announcement(b"1", hosting.runtime.offers()).arguments[0])
+    known.set_entry("a", announcement(b"1", hosting.runtime.reports.offers()).arguments[0])
     known.set_live({"a": b"1".hex()})
     other.runtime.remote_offers_changed(known.offers())
     assert other.runtime.instances.has_rate(ECHO, "echo")

@@ -105,7 +105,7 @@ def test_renamed_action_gets_the_old_backlog_first_and_each_message_once(old_hos
     host = node.connect(named("book"))
     send(node, 3)
     assert [[("book", number) for number in range(4)]] == consume([host], lambda: node.advance(25))
-    assert [] == node.runtime.consumer_lags()
+    assert [] == node.runtime.reports.consumer_lags()
 
 
 def test_backlog_of_a_removed_listener_does_not_reach_the_listener_of_another_topic():
@@ -160,7 +160,7 @@ def test_lag_names_the_topic_and_the_oldest_waiting_message():
     node.lose(host)
     node.advance(60_000)
     send(node, 1, 2)
-    assert [(BILLS, TOPIC, 2, node.wall_ms)] == [lag[:4] for lag in node.runtime.consumer_lags()]
+    assert [(BILLS, TOPIC, 2, node.wall_ms)] == [lag[:4] for lag in node.runtime.reports.consumer_lags()]
 
 
 @pytest.mark.parametrize("is_running", [False, True])
@@ -205,8 +205,8 @@ def test_stopping_node_recalls_messages_from_a_peer_and_starts_no_further_one():
     send(a, *range(20))
     consume([], lambda: run(50, a, b), 5)
     held = [[turn.number for turn in host.take()] for host in hosts]
-    owner = max((a, b), key=lambda node: node.runtime.open_calls(1)[1])
-    owner.runtime.finish_tasks()
+    owner = max((a, b), key=lambda node: node.runtime.reports.open_calls(1)[1])
+    owner.runtime.shutdown.finish_tasks()
     consume([], lambda: run(50, a, b), 5)
     for host, numbers in zip(hosts, held, strict=True):
         host.queue.clear()
@@ -215,7 +215,7 @@ def test_stopping_node_recalls_messages_from_a_peer_and_starts_no_further_one():
         assert numbers == host.recalled
         host.answer([], [(number, "", ErrorCode.NO_HOST) for number in numbers])
     assert [[], []] == consume(hosts, lambda: run(200, a, b), 3)
-    assert not owner.runtime.has_tasks()
+    assert not owner.runtime.shutdown.has_tasks()
 
 
 def test_consumers_with_different_prefetch_limits_hold_at_most_their_limits():

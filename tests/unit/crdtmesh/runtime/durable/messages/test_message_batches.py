@@ -25,7 +25,7 @@ def accept(node, payload=b"1"):
 
 
 def pending(node):
-    return sum(lag.pending for lag in node.runtime.consumer_lags())
+    return sum(lag.pending for lag in node.runtime.reports.consumer_lags())
 
 
 def test_messages_of_one_loop_iteration_change_their_block_once():

@@ -304,12 +304,12 @@ def test_events_of_a_passivated_actor_expire(actions: set[str]) -> None:
     node, host = keeping(actions=frozenset(actions), history_ms=2 * hour_ms)
     put(node, host, 0, "old")
     node.advance(hour_ms)
-    assert 0 == node.runtime.active
+    assert 0 == node.runtime.reports.active
     node.advance(2 * hour_ms)
     for turn in host.take():
         host.answer([(turn.number, "", b"", TurnEffects(beginning=BaseSnapshot(1, "t", b"folded")))], [])
     assert [] == names(node)
-    assert (FOLD_ACTION in actions) == bool(node.runtime.active)
+    assert (FOLD_ACTION in actions) == bool(node.runtime.reports.active)
 
 
 def test_expiry_runs_neither_init_nor_the_timers_of_a_stopped_actor() -> None:
