@@ -14,12 +14,11 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.sorted_keys import SortedKeys
 from crdtmesh.runtime.address import ActorAddress, declared_as
 from crdtmesh.runtime.durable.jobs.records import call_key_of, job_in
-from crdtmesh.runtime.durable.task import ScheduledCall, time_of
+from crdtmesh.runtime.durable.task import ScheduledCall, hashed_id, time_of
 from crdtmesh.runtime.state.durable_calls import CallKind
 
 SLICE: Final = 1_000
 
-_ID_BYTES: Final = 6
 _PREFIX_BYTES: Final = 8
 _TIME_BYTES: Final = 8
 
@@ -209,11 +208,6 @@ def id_of(key: EntryKey) -> str:
     The id is the same on every node. It is not the id that a caller may have assigned to the call.
     """
     return job_in(key) or hashed_id(*key)
-
-
-def hashed_id(*names: str) -> str:
-    """Returns a hash of these names as 12 hexadecimal digits."""
-    return blake2b("\0".join(names).encode(), digest_size=_ID_BYTES).hexdigest()
 
 
 def _prefix(*names: str) -> bytes:

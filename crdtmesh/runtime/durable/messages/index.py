@@ -11,8 +11,8 @@ from typing import NamedTuple
 
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import declared_as
-from crdtmesh.runtime.durable.call_index import id_of
 from crdtmesh.runtime.durable.messages.backlog import Backlog
+from crdtmesh.runtime.durable.task import hashed_id
 from crdtmesh.runtime.messaging.message_blocks import Group, began_at, head_of, message_key, time_ms
 
 
@@ -141,7 +141,9 @@ class MessageIndex:
             if (backlog := self._unhashed.pop(block, None)) is not None:
                 known = self._forget_ids(block)
                 names = [head_of(element)[1] for element in backlog.elements(block)]
-                ids = self._ids[block] = {name: known.get(name) or id_of(message_key(block, name)) for name in names}
+                ids = self._ids[block] = {
+                    name: known.get(name) or hashed_id(*message_key(block, name)) for name in names
+                }
                 self._by_id.update({each: (block, name) for name, each in ids.items()})
                 yield len(ids)
 
