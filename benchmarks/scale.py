@@ -39,7 +39,7 @@ from crdtmesh.persistence.store_files import DATABASE_NAME
 from crdtmesh.replication.options import SECOND_NS, ReplicationOptions
 from crdtmesh.replication.outputs import Changed, EntryKey, Persist, SendTo
 from crdtmesh.replication.replica import Replica
-from crdtmesh.replication.state.shard import Shard
+from crdtmesh.replication.state.shards.shard import Shard
 from crdtmesh.wire.gen.crdtmesh.v1.cluster_pb2 import StatusRequest, StatusResponse
 from crdtmesh.wire.gen.crdtmesh.v1.cluster_pb2_grpc import ClusterStub
 

@@ -9,9 +9,9 @@ check() {
 }
 
 # Code that only nodes run. Windows imports a few of these modules, but never makes their system calls
-# (tests/e2e/test_windows.py).
+# (tests/e2e/deployment/test_windows.py).
 UNIX_ONLY='crdtmesh/(node|edge|persistence|trial|embedding|wire/gen)/|examples/shop/__main__\.py'
-UNIX_ONLY+='|cli/node/(up|embedded_node|sd_notify)\.py|identity/files\.py|sdk/host/child_processes\.py'
+UNIX_ONLY+='|cli/node/(up|embedded_node|sd_notify)\.py|identity/files\.py|sdk/host/process/child_processes\.py'
 UNIX_ONLY+='|observability/(descriptors|memory_limits)\.py'
 
 # Cores do no I/O, so they are the same on every platform.

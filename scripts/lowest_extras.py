@@ -29,7 +29,7 @@ TESTS: Final = (
     "tests/unit/crdtmesh/crdts/yjs/library",
     "tests/unit/crdtmesh/observability",
     "tests/unit/crdtmesh/testing/cluster/test_outages.py::test_cluster_starts_at_the_given_time",
-    "tests/e2e/test_tracing.py",
+    "tests/e2e/deployment/test_tracing.py",
 )
 
 

@@ -10,7 +10,7 @@ work=$(mktemp -d)
 
 # `make test` runs tests/unit and these files, without the tests that are marked `slow`. `make test-all` adds the rest.
 QUICK_SEEDED=(tests/property/test_crdt_{laws,specifications}.py tests/simulation/test_seeds.py tests/kinds)
-QUICK_E2E=(tests/e2e/test_{crashes,levels,readme}.py)
+QUICK_E2E=(tests/e2e/cluster/test_crashes.py tests/e2e/cluster/test_levels.py tests/e2e/manual/test_readme.py)
 
 # `beside NAME COMMAND...` starts a command, and `finish NAME` waits for it and prints its output. `background` does the
 # same at the lowest priority, also as a scheduler autogroup, so that the command does not starve tests with timeouts.

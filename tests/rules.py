@@ -43,8 +43,8 @@ ROWS: Final = (
     Row(
         "What makes a retry of `unknown` safe?",
         ("An operation id is stored in the same event as its update, so every node with the update detects a retry."),
-        "crdtmesh/replication/state/operation_ids.py",
-        "tests/unit/crdtmesh/replication/state/test_operation_ids.py::test_update_with_a_repeated_id_is_not_applied_again",
+        "crdtmesh/replication/state/entries/operation_ids.py",
+        "tests/unit/crdtmesh/replication/state/entries/test_operation_ids.py::test_update_with_a_repeated_id_is_not_applied_again",
     ),
     Row(
         "When is an editor's change saved?",
@@ -73,7 +73,7 @@ ROWS: Final = (
     Row(
         "What orders the writes of a linearizable register?",
         "Each has a ballot that a majority has promised. Voters reject lower ballots.",
-        "crdtmesh/runtime/turns/register_updates.py",
+        "crdtmesh/runtime/turns/ballots/register_updates.py",
         (
             "tests/unit/crdtmesh/runtime/state/test_linearizable_registers.py::test_write_during_a_partition_is_retried_on_the_value_of_the_majority"
         ),
@@ -86,7 +86,7 @@ ROWS: Final = (
         ),
         "crdtmesh/replication/levels.py",
         (
-            "tests/unit/crdtmesh/replication/quorum/test_writes.py::test_link_that_is_down_does_not_make_the_majority_smaller"
+            "tests/unit/crdtmesh/replication/quorum/coordinator/test_writes.py::test_link_that_is_down_does_not_make_the_majority_smaller"
         ),
     ),
     Row(
@@ -103,7 +103,7 @@ ROWS: Final = (
             "An actor with CRDT state runs on every node that hosts it. For a single-writer actor, a rendezvous hash "
             "picks one of those nodes, its owner."
         ),
-        "crdtmesh/runtime/registry/placement.py",
+        "crdtmesh/runtime/placement/placement.py",
         "tests/unit/crdtmesh/runtime/routing/test_router.py::test_call_without_local_host_runs_where_one_is",
     ),
     Row(
@@ -121,31 +121,31 @@ ROWS: Final = (
     Row(
         "When does a single-writer actor move back to a returning node?",
         "Between two tasks. The node takes its ballot once no peer has a task of the actor in flight.",
-        "crdtmesh/runtime/durable/handoffs.py",
-        "tests/unit/crdtmesh/runtime/durable/test_handoffs.py::test_resumed_node_waits_for_the_task_that_runs_elsewhere",
+        "crdtmesh/runtime/durable/delivery/handoffs.py",
+        "tests/unit/crdtmesh/runtime/durable/delivery/test_handoffs.py::test_resumed_node_waits_for_the_task_that_runs_elsewhere",
     ),
     Row(
         "Who runs a delayed call?",
         ("The owner of the actor's queue. The call is replicated, so another node can take over."),
         "crdtmesh/runtime/durable/scheduler.py",
         (
-            "tests/unit/crdtmesh/runtime/durable/test_delayed_calls.py::test_delayed_call_runs_at_one_node_and_outlives_the_node_that_accepted_it"
+            "tests/unit/crdtmesh/runtime/durable/calls/test_delayed_calls.py::test_delayed_call_runs_at_one_node_and_outlives_the_node_that_accepted_it"
         ),
     ),
     Row(
         "Who runs a timer?",
         ("The actor's owner, even if the actor runs on every node."),
-        "crdtmesh/runtime/durable/timers.py",
+        "crdtmesh/runtime/durable/schedules/timers.py",
         (
-            "tests/unit/crdtmesh/runtime/durable/test_timer_calls.py::test_timer_of_a_replicated_state_fires_only_at_its_owner"
+            "tests/unit/crdtmesh/runtime/durable/schedules/test_timer_calls.py::test_timer_of_a_replicated_state_fires_only_at_its_owner"
         ),
     ),
     Row(
         "Who runs a cron occurrence?",
         ("The actor's owner. One majority write claims the occurrence and stores its durable call."),
-        "crdtmesh/runtime/durable/cron_schedules.py",
+        "crdtmesh/runtime/durable/schedules/cron_schedules.py",
         (
-            "tests/unit/crdtmesh/runtime/durable/test_cron_schedules.py::test_missing_majority_blocks_occurrences_and_is_reported"
+            "tests/unit/crdtmesh/runtime/durable/schedules/test_cron_schedules.py::test_missing_majority_blocks_occurrences_and_is_reported"
         ),
     ),
     Row(
@@ -157,27 +157,27 @@ ROWS: Final = (
     Row(
         "How many turns does a host get?",
         "About 50 ms of turns that it has not started. Turns that are running do not count.",
-        "crdtmesh/runtime/registry/start_window.py",
-        "tests/unit/crdtmesh/runtime/turns/test_backlogs.py::test_async_or_older_host_gets_all_turns_at_once",
+        "crdtmesh/runtime/records/start_window.py",
+        "tests/unit/crdtmesh/runtime/turns/mailboxes/test_backlogs.py::test_async_or_older_host_gets_all_turns_at_once",
     ),
     Row(
         "What if a call cannot meet its deadline?",
         "It is refused as `not_applied` while it is still in the mailbox. Durable work and one-way calls wait.",
-        "crdtmesh/runtime/turns/backlogs.py",
-        "tests/unit/crdtmesh/runtime/turns/test_backlogs.py"
+        "crdtmesh/runtime/turns/mailboxes/backlogs.py",
+        "tests/unit/crdtmesh/runtime/turns/mailboxes/test_backlogs.py"
         "::test_lasting_overload_is_served_at_capacity_and_the_rest_refused",
     ),
     Row(
         "Which waiting call does a host get next?",
         "Round robin among callers, then among each caller's actors, then among instances.",
-        "crdtmesh/runtime/turns/fair_order.py",
-        "tests/unit/crdtmesh/runtime/turns/test_backlogs.py::test_bystander_passes_a_backlog",
+        "crdtmesh/runtime/turns/mailboxes/fair_order.py",
+        "tests/unit/crdtmesh/runtime/turns/mailboxes/test_backlogs.py::test_bystander_passes_a_backlog",
     ),
     Row(
         "How long does a state remember stored work?",
         "For as long as that work can run again, also as a dead letter.",
-        "crdtmesh/runtime/turns/deduplication.py",
-        "tests/unit/crdtmesh/runtime/turns/test_deduplication.py::test_each_state_changes_once_in_every_combination",
+        "crdtmesh/runtime/turns/deduplication/deduplication.py",
+        "tests/unit/crdtmesh/runtime/turns/deduplication/test_deduplication.py::test_each_state_changes_once_in_every_combination",
     ),
     Row(
         "What if an actor is busy?",
@@ -190,7 +190,7 @@ ROWS: Final = (
         ("After its idle timeout, or earlier if memory is short."),
         "crdtmesh/runtime/routing/lifecycle.py",
         (
-            "tests/unit/crdtmesh/runtime/registry/test_activation.py::test_idle_actor_is_passivated_and_its_next_turn_gets_the_whole_state"
+            "tests/unit/crdtmesh/runtime/records/test_activation.py::test_idle_actor_is_passivated_and_its_next_turn_gets_the_whole_state"
         ),
     ),
     Row(
@@ -226,19 +226,19 @@ ROWS: Final = (
         "No. A node that starts on a restored store removes the revoked names.",
         "crdtmesh/node/departure.py",
         (
-            "tests/e2e/test_runbooks.py::test_stock_of_a_stolen_machine_is_freed_also_after_a_restore_from_before_the_theft"
+            "tests/e2e/manual/test_runbooks.py::test_stock_of_a_stolen_machine_is_freed_also_after_a_restore_from_before_the_theft"
         ),
     ),
     Row(
         "Which node sells if each needs the other's rights?",
         "The one with the lower replica id.",
-        "crdtmesh/runtime/messaging/rights_exchange.py",
+        "crdtmesh/runtime/rights/exchange.py",
         "tests/unit/crdtmesh/runtime/test_fetched_rights.py::test_one_of_two_turns_that_need_each_others_rights_sells",
     ),
     Row(
         "What does repair send?",
         "Events that the peer has not *applied*. Dots that it merely knows do not count as applied.",
-        "crdtmesh/replication/state/shard.py",
+        "crdtmesh/replication/state/shards/shard.py",
         (
             "tests/unit/crdtmesh/replication/anti_entropy/test_repair.py::test_repair_does_not_remove_what_its_sender_has_not_seen"
         ),
@@ -272,9 +272,9 @@ ROWS: Final = (
     Row(
         "When does an instance expire?",
         "One ttl after the last change of its state. Its record goes once a majority has the state's removal.",
-        "crdtmesh/runtime/durable/instance_expiry.py",
+        "crdtmesh/runtime/durable/expiry/instance_expiry.py",
         (
-            "tests/unit/crdtmesh/runtime/durable/test_instance_expiry.py"
+            "tests/unit/crdtmesh/runtime/durable/expiry/test_instance_expiry.py"
             "::test_record_stays_until_all_voters_have_confirmed_the_expiry"
         ),
     ),
@@ -283,7 +283,7 @@ ROWS: Final = (
         "Every node hides it by its own clock. One voter asks all others, and removes it by an event.",
         "crdtmesh/replication/quorum/expiry_removal.py",
         (
-            "tests/unit/crdtmesh/replication/state/test_expiry.py::test_one_node_removes_an_expired_entry_from_all_replicas"
+            "tests/unit/crdtmesh/replication/state/expiry/test_expiry.py::test_one_node_removes_an_expired_entry_from_all_replicas"
         ),
     ),
     Row(
@@ -302,17 +302,17 @@ ROWS: Final = (
     Row(
         "When does queued work run without one of its fields?",
         "If a Pydantic model ignores the field, and no release of the action has declared it to any node.",
-        "crdtmesh/edge/grpc_api/declared_fields.py",
+        "crdtmesh/edge/grpc_api/hosts/declared_fields.py",
         (
-            "tests/unit/crdtmesh/edge/grpc_api/test_declared_fields.py::test_work_waits_for_a_rolled_back_release_that_declared_its_field"
+            "tests/unit/crdtmesh/edge/grpc_api/hosts/test_declared_fields.py::test_work_waits_for_a_rolled_back_release_that_declared_its_field"
         ),
     ),
     Row(
         "When may an actor forget another mesh's durable call?",
         "When that mesh confirms it, after its own majority has stored the call's removal.",
-        "crdtmesh/runtime/durable/site_calls.py",
+        "crdtmesh/runtime/durable/delivery/sites/site_calls.py",
         (
-            "tests/unit/crdtmesh/runtime/durable/test_site_calls.py::test_site_without_a_majority_waits_at_the_bound_and_delays_no_other_site"
+            "tests/unit/crdtmesh/runtime/durable/delivery/sites/test_site_calls.py::test_site_without_a_majority_waits_at_the_bound_and_delays_no_other_site"
         ),
     ),
     Row(
@@ -320,19 +320,19 @@ ROWS: Final = (
         "The site's mark: another process must catch up with its majority after it has learned of the mark.",
         "crdtmesh/runtime/state/receipts.py",
         (
-            "tests/unit/crdtmesh/runtime/durable/test_site_calls.py::test_partitioned_node_does_not_repeat_a_call_that_the_majority_has_confirmed"
+            "tests/unit/crdtmesh/runtime/durable/delivery/sites/test_site_calls.py::test_partitioned_node_does_not_repeat_a_call_that_the_majority_has_confirmed"
         ),
     ),
     Row(
         "When does the built-in `get` need a host?",
         "If the state differs from the format that its host declared: in its upcasters, or by a missing field.",
-        "crdtmesh/runtime/turns/built_in_turns.py",
+        "crdtmesh/runtime/turns/writes/built_in_turns.py",
         "tests/property/test_readers_agree.py::test_all_readers_agree_after_each_release_write_and_migration",
     ),
     Row(
         "When is a migration refused?",
         "While the hosts of the actor, on all live nodes, differ in their fields or upcasters. Each turn checks that.",
-        "crdtmesh/runtime/turns/built_in_turns.py",
+        "crdtmesh/runtime/turns/writes/built_in_turns.py",
         "tests/unit/crdtmesh/sdk/test_releases.py::test_migration_is_refused_while_hosts_differ_in_format",
     ),
     Row(

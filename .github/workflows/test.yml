@@ -43,7 +43,7 @@ jobs:
         with:
           python-version: ${{ matrix.python }}
       - run: make setup PYTHON=python
-      - run: .venv/bin/python -m pytest -q tests/e2e/test_macos.py
+      - run: .venv/bin/python -m pytest -q tests/e2e/deployment/test_macos.py
       - run: .venv/bin/python -m pytest -q -n auto tests/property tests/simulation/test_seeds.py
 
   # No node runs here, so this only checks that the client loads and gets as far as connecting.

@@ -26,7 +26,7 @@ from crdtmesh.replication.agreement.ballots import Ballot
 from crdtmesh.replication.agreement.promises import PROMISES_MAX, Promises
 from crdtmesh.replication.log.checkpoint import ENTRY_KIND, SHARD_KIND
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.state.keyspace import shard_number
+from crdtmesh.replication.state.entries.keyspace import shard_number
 from crdtmesh.runtime.address import ActorAddress, state_key
 from crdtmesh.runtime.definition import OPAQUE_TYPE
 from crdtmesh.wire import payloads

@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 from typing import Final
 
-from crdtmesh.replication.state.operation_ids import OPERATION_ID_CHARS_MAX
+from crdtmesh.replication.state.entries.operation_ids import OPERATION_ID_CHARS_MAX
 
 KEY_HEADER: Final = "Idempotency-Key"
 

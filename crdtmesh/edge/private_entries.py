@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from crdtmesh.common.entry_keys import SCHEDULE_PREFIX
 from crdtmesh.edge.access import current, is_operator
-from crdtmesh.edge.grpc_api.failures import Failed
+from crdtmesh.edge.grpc_api.calls.failures import Failed
 from crdtmesh.replication.levels import MESH_SYSTEM
-from crdtmesh.replication.state.operation_ids import SEPARATOR
+from crdtmesh.replication.state.entries.operation_ids import SEPARATOR
 from crdtmesh.runtime.errors import ErrorCode
 
 

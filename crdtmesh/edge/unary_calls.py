@@ -16,7 +16,7 @@ from crdtmesh.observability import logs, tracing
 from crdtmesh.observability.call_fields import CallLogLimit, call_fields
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.runtime.durable.call_commands import CallCommands
+from crdtmesh.runtime.durable.control.call_commands import CallCommands
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import NO_PAYLOAD, STATE_REPEATED, CallerId, CallExtra, CallFailure, ReplyColumns
 

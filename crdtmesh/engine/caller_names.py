@@ -9,7 +9,7 @@ from typing import Final
 
 from crdtmesh.common.call_metadata import CALLER_METADATA
 from crdtmesh.runtime.messages import LOCAL_CALLER, CallerId
-from crdtmesh.runtime.turns.results import Cause
+from crdtmesh.runtime.turns.writes.results import Cause
 
 # Limit on the authenticated client names that are remembered, at about 200 bytes each. The oldest is dropped first. A
 # name is recorded once for a client with its own connection, and otherwise once per call. The two kinds are limited

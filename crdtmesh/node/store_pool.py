@@ -37,7 +37,7 @@ from crdtmesh.persistence.sql.store import SqlOptions
 from crdtmesh.replication.log.checkpoint import SHARD_KIND, STEP_KIND
 from crdtmesh.replication.stored_events import StoredEvents
 from crdtmesh.runtime.announcements import is_entry_key
-from crdtmesh.runtime.durable.absences import PARTINGS_KEY
+from crdtmesh.runtime.durable.tasks.absences import PARTINGS_KEY
 
 _LOG: Final = logging.getLogger(__name__)
 

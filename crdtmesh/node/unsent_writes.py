@@ -19,9 +19,9 @@ from crdtmesh.replication.ended_runs.claims import read_claims
 from crdtmesh.replication.levels import FOUNDED_KEY, MESH_SYSTEM, NON_VOTERS_KEY, VOTERS_PREFIX
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
-from crdtmesh.replication.state.shard import Shard
+from crdtmesh.replication.state.shards.shard import Shard
 from crdtmesh.runtime.announcements import is_entry_key
-from crdtmesh.runtime.durable.absences import PARTINGS_KEY
+from crdtmesh.runtime.durable.tasks.absences import PARTINGS_KEY
 
 # Key prefixes of the internal entries that a node writes about itself and its peers, also without any caller. All other
 # internal entries count as writes, because they hold users' jobs, schedules, instances and subscriptions.

@@ -51,7 +51,7 @@ _STANDARD_ATTRIBUTES: Final = frozenset(
 )
 _LINE_KEYS: Final = frozenset({"time", "level", "event", "exception"})
 
-# How the Python SDK quotes an argument or a stored field that does not fit its annotation; see `sdk.actors.mismatch`.
+# How the Python SDK quotes an argument or a stored field that does not fit its annotation; see `sdk.values.mismatch`.
 _QUOTED_VALUE: Final = re.compile(r", got .{1,64} \((str|bytes|int|float|bool|list|tuple|dict)\)")
 
 _INDENT: Final = "    "

@@ -11,10 +11,11 @@ Invariants:
 - An event is applied atomically. If `update` raises, nothing has changed.
 - With the default durability, no reply or message reveals an event before the event is on disk (`log`). The
   exception is a write under a ballot, which the voters get sooner (`early_sends`).
-- A shard tracks the events that it has applied separately from the dots that it has only heard of (`state.shard`).
+- A shard tracks the events that it has applied separately from the dots that it has only heard of
+  (`state.shards.shard`).
 - A key has at most one open snapshot, and every local update of the key goes through that snapshot.
 - The log stores the same messages that peers exchange.
 
 This package does no I/O. Its driver (the engine or the simulator) supplies time, links and the disk. Read `replica`
-first, then `state.shard`.
+first, then `state.shards.shard`.
 """

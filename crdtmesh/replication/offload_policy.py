@@ -7,10 +7,10 @@ from crdtmesh.crdts.json.json_document import JSON_DOCUMENT
 from crdtmesh.crdts.removals import empties
 from crdtmesh.replication.kernel import Kernel
 from crdtmesh.replication.offloaded_updates import OFFLOAD_OPERATIONS_MIN
-from crdtmesh.replication.state.entry_sizes import is_measured, length_of
-from crdtmesh.replication.state.large_pieces import DOCUMENT_TYPE
-from crdtmesh.replication.state.offloaded_rows import OffloadedRow
-from crdtmesh.replication.state.operation_sizes import size_of
+from crdtmesh.replication.state.entries.entry_sizes import is_measured, length_of
+from crdtmesh.replication.state.entries.large_pieces import DOCUMENT_TYPE
+from crdtmesh.replication.state.entries.offloaded_rows import OffloadedRow
+from crdtmesh.replication.state.entries.operation_sizes import size_of
 from crdtmesh.replication.update import Part, Update
 
 

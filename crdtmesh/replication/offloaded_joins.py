@@ -10,11 +10,11 @@ from typing import Any, Final, NamedTuple, Self
 from crdtmesh.crdts.core.base import Delta
 from crdtmesh.persistence.errors import CorruptRecord
 from crdtmesh.replication import messages as wire
-from crdtmesh.replication.state.entry import Entry
-from crdtmesh.replication.state.events import EntryName, KeyDelta, are_applied, combined_context
-from crdtmesh.replication.state.large_pieces import DOCUMENT_TYPE
-from crdtmesh.replication.state.shard import Ready, Shard
-from crdtmesh.replication.state.systems import System
+from crdtmesh.replication.state.entries.entry import Entry
+from crdtmesh.replication.state.entries.events import EntryName, KeyDelta, are_applied, combined_context
+from crdtmesh.replication.state.entries.large_pieces import DOCUMENT_TYPE
+from crdtmesh.replication.state.shards.shard import Ready, Shard
+from crdtmesh.replication.state.shards.systems import System
 
 
 class _Part(NamedTuple):

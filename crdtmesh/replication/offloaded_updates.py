@@ -25,11 +25,11 @@ from crdtmesh.crdts.yjs.text import Pieces
 from crdtmesh.replication import messages
 from crdtmesh.replication.offload import OffloadedWork
 from crdtmesh.replication.options import OFFLOAD_BYTES_MIN
-from crdtmesh.replication.state.entry import Entry, EntryView, Snapshot
-from crdtmesh.replication.state.events import Event, KeyDelta
-from crdtmesh.replication.state.large_pieces import DOCUMENT_TYPE
-from crdtmesh.replication.state.rows import write_row
-from crdtmesh.replication.state.shard import Change, Ready, Shard
+from crdtmesh.replication.state.entries.entry import Entry, EntryView, Snapshot
+from crdtmesh.replication.state.entries.events import Event, KeyDelta
+from crdtmesh.replication.state.entries.large_pieces import DOCUMENT_TYPE
+from crdtmesh.replication.state.entries.rows import write_row
+from crdtmesh.replication.state.shards.shard import Change, Ready, Shard
 from crdtmesh.replication.update import Update
 
 OFFLOAD_OPERATIONS_MIN: Final = 64

@@ -28,7 +28,7 @@ from crdtmesh.replication.push.compression import Incoming, UnknownReference
 from crdtmesh.replication.push.fragments import MalformedFragment
 from crdtmesh.replication.quorum import messages as quorum_wire
 from crdtmesh.replication.quorum.quorum import Quorum
-from crdtmesh.replication.state.systems import System
+from crdtmesh.replication.state.shards.systems import System
 from crdtmesh.replication.transfer import messages as shard_wire
 from crdtmesh.replication.transfer.transfer import Transfer
 

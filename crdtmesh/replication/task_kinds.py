@@ -52,7 +52,7 @@ class Timer(enum.IntEnum):
     PUSH = enum.auto()
     """Sends pushes that were delayed for batching."""
     LEASE = enum.auto()
-    """Renews the lease under which this node runs durable calls and jobs (`quorum.lease`), or lets it expire."""
+    """Renews the lease under which this node runs durable calls and jobs (`quorum.lease.lease`), or lets it expire."""
     AGE = enum.auto()
     """Fires whenever this node's time as the only voter doubles, to record the mesh's age (`quorum.bootstrap`)."""
     BASES = enum.auto()

@@ -12,9 +12,9 @@ from crdtmesh.replication.levels import Level
 from crdtmesh.replication.offload import OffloadedWork
 from crdtmesh.replication.options import ENTRY_BYTES_MAX
 from crdtmesh.replication.outputs import EntryKey, EventRun
-from crdtmesh.replication.state.entry import EntryView, Snapshot
-from crdtmesh.replication.state.operation_ids import NO_ANSWER, Answer, IdSource
-from crdtmesh.replication.state.operation_sizes import size_of
+from crdtmesh.replication.state.entries.entry import EntryView, Snapshot
+from crdtmesh.replication.state.entries.operation_ids import NO_ANSWER, Answer, IdSource
+from crdtmesh.replication.state.entries.operation_sizes import size_of
 
 Part = tuple[EntryKey, Sequence[Operation]]
 """One entry of an update, and its operations."""

@@ -10,7 +10,7 @@ from crdtmesh.common.call_metadata import (
     WAITING_METADATA,
 )
 from crdtmesh.common.levels import OPERATION_METADATA, ROUTE_ID_PREFIX, TASK_ROUTE_ID_PREFIX
-from crdtmesh.replication.state.operation_ids import IdSource
+from crdtmesh.replication.state.entries.operation_ids import IdSource
 from crdtmesh.runtime.messages import CallExtra
 from crdtmesh.runtime.state.history.offsets import delivery_in
 

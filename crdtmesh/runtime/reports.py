@@ -6,18 +6,18 @@ from collections.abc import Iterator, Sequence
 from crdtmesh.common.levels import Level
 from crdtmesh.replication.update import Part
 from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.runtime.durable.task import ScheduledCall
+from crdtmesh.runtime.durable.tasks.task import ScheduledCall
+from crdtmesh.runtime.hosts.hung_handlers import HungActor
+from crdtmesh.runtime.hosts.silent_hosts import SilentHost
+from crdtmesh.runtime.kernel.diverged_calls import Diverged
+from crdtmesh.runtime.kernel.unreadable_work import UnknownField, Unreadable
 from crdtmesh.runtime.messages import (
     CallerId,
     Offers,
 )
-from crdtmesh.runtime.messaging.consumers import with_consumers
-from crdtmesh.runtime.messaging.message_blocks import Group
-from crdtmesh.runtime.registry.diverged_calls import Diverged
-from crdtmesh.runtime.registry.hung_handlers import HungActor
-from crdtmesh.runtime.registry.phases import TurnPhase
-from crdtmesh.runtime.registry.silent_hosts import SilentHost
-from crdtmesh.runtime.registry.unreadable_work import UnknownField, Unreadable
+from crdtmesh.runtime.records.phases import TurnPhase
+from crdtmesh.runtime.topics.consumers import with_consumers
+from crdtmesh.runtime.topics.message_blocks import Group
 from crdtmesh.runtime.turns.failed_inits import FailedInit
 from crdtmesh.runtime.turns.open_calls import OpenCall, open_calls
 from crdtmesh.runtime.wiring import Parts

@@ -3,7 +3,7 @@
 from crdtmesh.runtime.errors import ShuttingDown
 from crdtmesh.runtime.events import OffersChanged
 from crdtmesh.runtime.messages import HostId
-from crdtmesh.runtime.messaging.publishing import SPAWN_ACTION
+from crdtmesh.runtime.topics.publishing import SPAWN_ACTION
 from crdtmesh.runtime.wiring import Parts
 
 

@@ -20,7 +20,7 @@ from typing import Any, Final, Self, TypeVar, overload
 
 from crdtmesh.common.durations import Duration
 from crdtmesh.sdk import state as state_clients
-from crdtmesh.sdk.actors import proxy as proxies
+from crdtmesh.sdk.actors.calls import proxy as proxies
 from crdtmesh.sdk.actors.typed_proxy import DeclaredProxy, declared_ref
 from crdtmesh.sdk.client.background import run_in_background
 from crdtmesh.sdk.client.blocking_stream import BlockingStream

@@ -14,10 +14,10 @@ from crdtmesh.crdts import ReplicaTable, State, registry
 from crdtmesh.crdts.core.clock import HybridClock
 from crdtmesh.crdts.errors import CrdtError, InsufficientRights, RightsUnreachable, SoldOut
 from crdtmesh.runtime.state.counter_shares import rights_needed
-from crdtmesh.sdk.actors.opaque import OpaqueType
 from crdtmesh.sdk.actors.system import ActorSpec
-from crdtmesh.sdk.host.state_changes import decode_change
+from crdtmesh.sdk.host.copies.state_changes import decode_change
 from crdtmesh.sdk.live.base import LiveState
+from crdtmesh.sdk.stored_states.opaque import OpaqueType
 from crdtmesh.sdk.transport.refs import ActorRef
 from crdtmesh.wire import values
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2 as pb

@@ -65,7 +65,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any, Final, TypeAlias
 from urllib.parse import quote
 
-from crdtmesh.sdk.actors.json_schema import Definitions
+from crdtmesh.sdk.actors.schemas.json_schema import Definitions
 from crdtmesh.sdk.client.cluster import ActorInfo, Explanation, Member, NodeStatus, OpenCall
 from crdtmesh.sdk.client.kept_calls import KeptCall
 from crdtmesh.ui import views

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Final, Self
 
 from crdtmesh.common.durations import Duration, seconds
 from crdtmesh.edge.adapters.json_arguments import ContractTypes
-from crdtmesh.edge.grpc_api.server import Service
+from crdtmesh.edge.grpc_api.server.server import Service
 from crdtmesh.edge.http_api.routes import Route
 
 if TYPE_CHECKING:

@@ -1,7 +1,7 @@
 """Length-prefixed messages over a Unix socket, which replace gRPC's transport between processes on one machine.
 
-Both ends use this module. The handshake is in `edge.grpc_api.shortcuts` and `sdk.transport.shortcut`. Memory is only
-allocated for bytes that have arrived, and a slow reader pauses the socket without blocking the process.
+Both ends use this module. The handshake is in `edge.grpc_api.calls.shortcuts` and `sdk.transport.shortcut`. Memory is
+only allocated for bytes that have arrived, and a slow reader pauses the socket without blocking the process.
 """
 
 from __future__ import annotations

@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator
 from typing import Final
 
-from crdtmesh.edge.grpc_api.errors import STATUS
+from crdtmesh.edge.grpc_api.calls.errors import STATUS
 from crdtmesh.runtime.errors import ErrorCode
 from reference.markdown import ROOT, doc_of, table
 

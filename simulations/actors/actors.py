@@ -23,7 +23,7 @@ from typing import Any, Final
 
 from crdtmesh.common.call_metadata import TICK_METADATA
 from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.sdk.actors.context import Context
+from crdtmesh.sdk.actors.context.context import Context
 from crdtmesh.sdk.actors.decorators import action, timer
 from crdtmesh.sdk.actors.system import System
 from crdtmesh.testing.cluster.world.clocks import WALL_BASE_MS, MachineClock

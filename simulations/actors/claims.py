@@ -9,11 +9,11 @@ from functools import partial
 from typing import Any
 
 from crdtmesh.replication.update import Update
-from crdtmesh.runtime.durable.cron_progress import NO_PROGRESS, actor_of, is_bucket, read_bucket
-from crdtmesh.runtime.durable.cron_schedules import is_cron
+from crdtmesh.runtime.durable.schedules.cron_progress import NO_PROGRESS, actor_of, is_bucket, read_bucket
+from crdtmesh.runtime.durable.schedules.cron_schedules import is_cron
+from crdtmesh.runtime.effects.workflow_runner import Done
 from crdtmesh.runtime.messages import STATE_CHANGED, CallFailure
-from crdtmesh.runtime.messaging.workflow_runner import Done
-from crdtmesh.runtime.registry.records import Turn
+from crdtmesh.runtime.records.records import Turn
 from crdtmesh.runtime.runtime import Runtime
 
 

@@ -5,7 +5,7 @@ Hosts in the simulator and on real nodes offer them.
 
 from typing import Any, Final
 
-from crdtmesh.sdk.actors.context import Context
+from crdtmesh.sdk.actors.context.context import Context
 from crdtmesh.sdk.actors.decorators import action
 from crdtmesh.sdk.actors.system import System
 

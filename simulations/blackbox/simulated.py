@@ -7,8 +7,8 @@ from functools import partial
 from typing import Any, Final, Protocol
 
 from crdtmesh.common.levels import OPERATION_METADATA
-from crdtmesh.edge.grpc_api.errors import ERROR_TRAILER, TOKEN_TRAILER
-from crdtmesh.edge.grpc_api.state import StateServicer
+from crdtmesh.edge.grpc_api.calls.errors import ERROR_TRAILER, TOKEN_TRAILER
+from crdtmesh.edge.grpc_api.state.state import StateServicer
 from crdtmesh.edge.unary_calls import PendingCalls
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import Outcome as CallOutcome

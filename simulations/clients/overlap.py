@@ -15,7 +15,7 @@ from typing import Final
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallFailure, ReplyColumns
-from crdtmesh.sdk.actors.context import Context
+from crdtmesh.sdk.actors.context.context import Context
 from crdtmesh.sdk.actors.decorators import action
 from crdtmesh.sdk.actors.system import System
 from crdtmesh.testing.cluster.world.clocks import MachineClock

@@ -13,7 +13,7 @@ The clerk's requests to the runner mostly cross nodes. One actor gets all of the
 from typing import Any, Final
 
 from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.sdk.actors.context import Context
+from crdtmesh.sdk.actors.context.context import Context
 from crdtmesh.sdk.actors.decorators import action, listens
 from crdtmesh.sdk.actors.system import System
 from crdtmesh.testing.cluster.world.scheduler import Scheduler

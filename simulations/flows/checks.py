@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Callable, Collection, Mapping
 from typing import Final
 
-from crdtmesh.runtime.messaging.route_runner import HOPS_MAX
+from crdtmesh.runtime.effects.route_runner import HOPS_MAX
 from simulations.clients.history import History, Outcome
 from simulations.flows.actors import CLERK, RUNNER, piped
 from simulations.flows.history import Flow, FlowHistory, Part, Step, Subscription, Way

@@ -7,8 +7,8 @@ from typing import Any, Final
 
 from crdtmesh.common.call_metadata import JOB_METADATA, JOB_NEW_METADATA, JOB_PRIORITY_METADATA, JOB_TIMEOUT_METADATA
 from crdtmesh.edge.access import Access
-from crdtmesh.edge.grpc_api.failures import Failed
-from crdtmesh.edge.grpc_api.jobs import job_state
+from crdtmesh.edge.grpc_api.actors.jobs import job_state
+from crdtmesh.edge.grpc_api.calls.failures import Failed
 from crdtmesh.edge.unary_calls import PendingCalls
 from crdtmesh.engine.ports import CommitLost
 from crdtmesh.runtime.messages import CallExtra, CallFailure

@@ -11,10 +11,10 @@ from collections.abc import Iterator, Mapping
 from functools import partial
 from typing import Any, Final, Protocol
 
-from crdtmesh.replication.quorum.lease import LeaseState
+from crdtmesh.replication.quorum.lease.lease import LeaseState
 from crdtmesh.runtime.durable.jobs.records import CANCELLED as CANCELLATION
 from crdtmesh.runtime.durable.jobs.records import FAILOVER, Job, JobPhase
-from crdtmesh.sdk.actors.context import Context
+from crdtmesh.sdk.actors.context.context import Context
 from crdtmesh.sdk.actors.decorators import action
 from crdtmesh.sdk.actors.retry import Retry
 from crdtmesh.sdk.actors.system import System

@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, Final, NamedTuple
 
-from crdtmesh.sdk.actors.context import Context
+from crdtmesh.sdk.actors.context.context import Context
 from crdtmesh.sdk.actors.decorators import action, listens
 from crdtmesh.sdk.actors.system import System
 from crdtmesh.sdk.errors import CallError

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from crdtmesh.replication.levels import MESH_SYSTEM
-from crdtmesh.runtime.messaging.message_blocks import Group, Message, group_of, message_in
+from crdtmesh.runtime.topics.message_blocks import Group, Message, group_of, message_in
 from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, Scheduler, SeedStreams
 from crdtmesh.testing.cluster.world.shapes import PathShape
 from simulations.clients.history import History

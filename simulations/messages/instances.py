@@ -18,7 +18,7 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress, state_key
 from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.state import opaque_state as opaque
-from crdtmesh.sdk.actors.context import Context
+from crdtmesh.sdk.actors.context.context import Context
 from crdtmesh.sdk.actors.decorators import action, timer
 from crdtmesh.sdk.actors.system import System
 from crdtmesh.testing.cluster.world.clocks import WALL_BASE_MS, MachineClock

@@ -17,11 +17,11 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.state.entry import EntryView
+from crdtmesh.replication.state.entries.entry import EntryView
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.durable.messages.order import MISSING_NS_MAX
-from crdtmesh.runtime.messaging.message_blocks import head_of
-from crdtmesh.sdk.actors.context import Context
+from crdtmesh.runtime.topics.message_blocks import head_of
+from crdtmesh.sdk.actors.context.context import Context
 from crdtmesh.sdk.actors.decorators import action, listens
 from crdtmesh.sdk.actors.system import System
 from crdtmesh.testing.cluster.world.clocks import MachineClock

@@ -26,7 +26,7 @@ from crdtmesh.runtime.definition import OPAQUE_TYPE
 from crdtmesh.runtime.errors import Outcome
 from crdtmesh.runtime.messages import CallExtra, CallFailure
 from crdtmesh.runtime.state import opaque_state as opaque
-from crdtmesh.sdk.actors.context import Context
+from crdtmesh.sdk.actors.context.context import Context
 from crdtmesh.sdk.actors.decorators import action, listens
 from crdtmesh.sdk.actors.system import System
 from crdtmesh.testing.cluster.world.clocks import WALL_BASE_MS, MachineClock

@@ -14,7 +14,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
-from crdtmesh.edge.grpc_api.pubsub import subscription_of
+from crdtmesh.edge.grpc_api.actors.pubsub import subscription_of
 from crdtmesh.edge.unary_calls import PendingCalls
 from crdtmesh.runtime.workflow import Broadcast
 from crdtmesh.testing.cluster.world.scheduler import SECOND_NS

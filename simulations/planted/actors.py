@@ -5,17 +5,17 @@ from dataclasses import replace
 from typing import Any
 
 from crdtmesh.crdts.core.operations import Operation
-from crdtmesh.runtime.durable.timer_registry import TimerRegistry
+from crdtmesh.runtime.durable.schedules.timer_registry import TimerRegistry
 from crdtmesh.runtime.liveness.liveness import Liveness
-from crdtmesh.runtime.registry.phases import LifecycleEvent, TurnPhase
-from crdtmesh.runtime.registry.placement import LOCAL, Placement
-from crdtmesh.runtime.registry.records import Activation, Turn
+from crdtmesh.runtime.placement.placement import LOCAL, Placement
+from crdtmesh.runtime.records.phases import LifecycleEvent, TurnPhase
+from crdtmesh.runtime.records.records import Activation, Turn
 from crdtmesh.runtime.routing.lifecycle import Lifecycle
 from crdtmesh.runtime.routing.peers import PeerCalls
 from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.opaque_state import OpaqueState, to_plain
-from crdtmesh.runtime.turns.replies import Replies
-from crdtmesh.runtime.turns.state_access import StateAccess
+from crdtmesh.runtime.turns.ballots.state_access import StateAccess
+from crdtmesh.runtime.turns.replies.replies import Replies
 from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS
 from simulations.actors.plan import with_actors
 from simulations.planted.patching import Patch

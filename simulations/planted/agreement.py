@@ -15,14 +15,14 @@ from crdtmesh.replication.levels import MAJORITY
 from crdtmesh.replication.outputs import EventRun
 from crdtmesh.replication.quorum.voter import Voter
 from crdtmesh.replication.replica import Replica
-from crdtmesh.replication.state.entry import Entry
+from crdtmesh.replication.state.entries.entry import Entry
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.errors import ErrorCode, Outcome
-from crdtmesh.runtime.registry.records import Activation, Turn
+from crdtmesh.runtime.records.records import Activation, Turn
 from crdtmesh.runtime.state.state_lineage import Lineage
-from crdtmesh.runtime.turns import register_updates
-from crdtmesh.runtime.turns.in_doubt_writes import InDoubtWrites
-from crdtmesh.runtime.turns.register_updates import RegisterUpdates
+from crdtmesh.runtime.turns.ballots import register_updates
+from crdtmesh.runtime.turns.ballots.in_doubt_writes import InDoubtWrites
+from crdtmesh.runtime.turns.ballots.register_updates import RegisterUpdates
 from simulations.blackbox.bare import history
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted

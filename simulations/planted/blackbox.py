@@ -14,7 +14,7 @@ from crdtmesh.replication.agreement.ballots import NO_BALLOT, Ballot
 from crdtmesh.replication.agreement.promises import Promises
 from crdtmesh.replication.quorum.expiry_polls import Poll, Polls
 from crdtmesh.runtime.state.state_lineage import Lineage
-from crdtmesh.runtime.turns import register_updates
+from crdtmesh.runtime.turns.ballots import register_updates
 from crdtmesh.sdk import state
 from crdtmesh.sdk.entries.sessions import Session
 from crdtmesh.sdk.entries.swaps import Swapped

@@ -7,8 +7,8 @@ from crdtmesh.node.voting.bootstrapper import Bootstrapper
 from crdtmesh.node.voting.first_state import FirstState
 from crdtmesh.replication.quorum.bootstrap import Bootstrap
 from crdtmesh.replication.quorum.bootstrap_status import BootstrapStatus
-from crdtmesh.replication.quorum.recovery import Recovery
-from crdtmesh.replication.quorum.writes import QuorumWrites
+from crdtmesh.replication.quorum.catch_up.recovery import Recovery
+from crdtmesh.replication.quorum.coordinator.writes import QuorumWrites
 from crdtmesh.runtime.startup import Startup
 from simulations.joins import stories
 from simulations.planted.patching import Patch

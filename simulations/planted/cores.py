@@ -14,12 +14,12 @@ from crdtmesh.crdts.counters.counter_pn import PNCounter
 from crdtmesh.crdts.sets.set_aw import ORSet
 from crdtmesh.node.actors.announcer import Announcer
 from crdtmesh.replication.push.compression import Incoming
-from crdtmesh.replication.state.entry_table import EntryTable
-from crdtmesh.replication.state.shard import Shard
+from crdtmesh.replication.state.shards.entry_table import EntryTable
+from crdtmesh.replication.state.shards.shard import Shard
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import CallFailure
-from crdtmesh.runtime.registry import placement
-from crdtmesh.runtime.turns.replies import Replies
+from crdtmesh.runtime.placement import placement
+from crdtmesh.runtime.turns.replies.replies import Replies
 from gossip.kernel import TimerKind
 from gossip.messages import Ack, Alive, Dead, MemberState
 from gossip.outputs import MemberChange

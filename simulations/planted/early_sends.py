@@ -6,7 +6,7 @@ from crdtmesh.replication import early_sends
 from crdtmesh.replication.agreement.ballots import Ballot
 from crdtmesh.replication.event_writer import EventWriter
 from crdtmesh.replication.kernel import Kernel
-from crdtmesh.replication.state.events import Event
+from crdtmesh.replication.state.entries.events import Event
 from simulations.outages.early_sends import increment_shares_a_lost_commit, writer_loses_what_it_has_sent
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted

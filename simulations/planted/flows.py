@@ -5,15 +5,15 @@ from dataclasses import replace
 
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import ActorDefinition
+from crdtmesh.runtime.effects.route_runner import RouteRunner
+from crdtmesh.runtime.effects.workflow_runner import WorkflowRunner
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import CallerId, CallFailure
-from crdtmesh.runtime.messaging.channels import Channels
-from crdtmesh.runtime.messaging.route_runner import RouteRunner
-from crdtmesh.runtime.messaging.subscribers import Subscribers, Topic
-from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
-from crdtmesh.runtime.registry.records import Peer, Turn
+from crdtmesh.runtime.records.records import Peer, Turn
 from crdtmesh.runtime.routing.peer_requests import Done, PeerRequests, Received, Request, Response
-from crdtmesh.runtime.turns.replies import Replies
+from crdtmesh.runtime.topics.channels import Channels
+from crdtmesh.runtime.topics.subscribers import Subscribers, Topic
+from crdtmesh.runtime.turns.replies.replies import Replies
 from crdtmesh.runtime.workflow import Route
 from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS
 from simulations.planted.patching import Patch

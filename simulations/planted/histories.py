@@ -10,7 +10,7 @@ from crdtmesh.runtime.state.history.archiving import ArchiveProgress
 from crdtmesh.runtime.state.history.recording import recorded
 from crdtmesh.runtime.state.history.tail import Tail
 from crdtmesh.runtime.state.state_lineage import Lineage
-from crdtmesh.runtime.turns import history_writes
+from crdtmesh.runtime.turns.writes import history_writes
 from simulations.blackbox.bare_events import ledger_history
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted

@@ -5,10 +5,10 @@ from typing import Any
 
 from crdtmesh.replication.agreement.lifetime import UNLIMITED, Lifetime
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.quorum.lease import Lease
-from crdtmesh.replication.quorum.lease_voters import LeaseVoters
-from crdtmesh.replication.state.lifetimes import Lifetimes
-from crdtmesh.runtime.durable.instance_expiry import InstanceExpiry
+from crdtmesh.replication.quorum.lease.lease import Lease
+from crdtmesh.replication.quorum.lease.lease_voters import LeaseVoters
+from crdtmesh.replication.state.expiry.lifetimes import Lifetimes
+from crdtmesh.runtime.durable.expiry.instance_expiry import InstanceExpiry
 from simulations.messages.stories import instance_is_called_during_a_slow_catch_up, instance_is_used_behind_a_partition
 from simulations.planted.messages import _only
 from simulations.planted.patching import Patch

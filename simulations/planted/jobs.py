@@ -14,9 +14,9 @@ from crdtmesh.runtime.durable.jobs.ready import ReadyJobs
 from crdtmesh.runtime.durable.jobs.records import Job, Kind
 from crdtmesh.runtime.durable.jobs.store import Record
 from crdtmesh.runtime.durable.jobs.submissions import Submissions
-from crdtmesh.runtime.registry.crash_blame import CrashBlame
-from crdtmesh.runtime.registry.lease_view import LeaseView
-from crdtmesh.runtime.registry.records import Host
+from crdtmesh.runtime.kernel.crash_blame import CrashBlame
+from crdtmesh.runtime.records.records import Host
+from crdtmesh.runtime.standing.lease_view import LeaseView
 from crdtmesh.sdk.host.job_turns import JobHandlers
 from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS
 from crdtmesh.testing.cluster.world.shapes import DiskShape, PathShape

@@ -1,11 +1,11 @@
-"""Planted bugs of late retries: each disables a rule of `crdtmesh.runtime.turns.deduplication`."""
+"""Planted bugs of late retries: each disables a rule of `crdtmesh.runtime.turns.deduplication.deduplication`."""
 
 from collections.abc import Sequence
 
-from crdtmesh.runtime.durable.open_work import OpenWork
-from crdtmesh.runtime.messaging.route_runner import RouteRunner
-from crdtmesh.runtime.turns.deduplication import RUN, Deduplication
-from crdtmesh.runtime.turns.pending_routes import PendingRoutes
+from crdtmesh.runtime.durable.delivery.open_work import OpenWork
+from crdtmesh.runtime.effects.route_runner import RouteRunner
+from crdtmesh.runtime.turns.deduplication.deduplication import RUN, Deduplication
+from crdtmesh.runtime.turns.deduplication.pending_routes import PendingRoutes
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted
 from simulations.tasks import late_retries

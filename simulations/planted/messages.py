@@ -13,19 +13,19 @@ from crdtmesh.crdts.core.values import decode
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.update import Update
-from crdtmesh.runtime.durable.dispatcher import Dispatcher, _Run
+from crdtmesh.runtime.durable.delivery.dispatcher import Dispatcher, _Run
 from crdtmesh.runtime.durable.messages.backlog import Backlog, Stored
 from crdtmesh.runtime.durable.messages.limits import BacklogLimits
 from crdtmesh.runtime.durable.messages.order import MessageOrder
 from crdtmesh.runtime.durable.messages.source import DurableMessages
 from crdtmesh.runtime.errors import ErrorCode
+from crdtmesh.runtime.kernel.kernel import Kernel
 from crdtmesh.runtime.messages import CallFailure
-from crdtmesh.runtime.messaging.consumers import Balancer, Consumer
-from crdtmesh.runtime.messaging.message_blocks import block_of, head_of, message_in
-from crdtmesh.runtime.messaging.publishing import Publishing
-from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.state.durable_calls import CallKind
-from crdtmesh.runtime.turns.outbox_calls import OutboxCalls
+from crdtmesh.runtime.topics.consumers import Balancer, Consumer
+from crdtmesh.runtime.topics.message_blocks import block_of, head_of, message_in
+from crdtmesh.runtime.topics.publishing import Publishing
+from crdtmesh.runtime.turns.outbox.outbox_calls import OutboxCalls
 from crdtmesh.runtime.workflow import Workflow
 from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS
 from crdtmesh.testing.cluster.world.shapes import PathShape

@@ -8,22 +8,22 @@ from crdtmesh.common.call_metadata import TICK_METADATA
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
-from crdtmesh.runtime.durable import outbox_relay
-from crdtmesh.runtime.durable.cron_schedules import CronSchedules
-from crdtmesh.runtime.durable.dispatcher import Dispatcher, _Run
-from crdtmesh.runtime.durable.outbox_relay import OutboxRelay
-from crdtmesh.runtime.durable.scheduled_calls import schedule_in
-from crdtmesh.runtime.durable.stranded_outboxes import StrandedOutboxes
+from crdtmesh.runtime.durable.calls import outbox_relay
+from crdtmesh.runtime.durable.calls.outbox_relay import OutboxRelay
+from crdtmesh.runtime.durable.calls.scheduled_calls import schedule_in
+from crdtmesh.runtime.durable.calls.stranded_outboxes import StrandedOutboxes
+from crdtmesh.runtime.durable.delivery.dispatcher import Dispatcher, _Run
+from crdtmesh.runtime.durable.schedules.cron_schedules import CronSchedules
 from crdtmesh.runtime.messages import STATE_CHANGED, CallFailure
-from crdtmesh.runtime.registry.records import Activation, Turn
+from crdtmesh.runtime.records.records import Activation, Turn
 from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.durable_calls import DurableCall, stored_call
 from crdtmesh.runtime.state.opaque_state import OpaqueState
 from crdtmesh.runtime.state.state_lineage import Lineage
-from crdtmesh.runtime.turns import results
-from crdtmesh.runtime.turns.ballot_writes import write_state
-from crdtmesh.runtime.turns.outbox_calls import OutboxCalls
-from crdtmesh.runtime.turns.replies import Replies
+from crdtmesh.runtime.turns.outbox.outbox_calls import OutboxCalls
+from crdtmesh.runtime.turns.replies.replies import Replies
+from crdtmesh.runtime.turns.writes import results
+from crdtmesh.runtime.turns.writes.ballot_writes import write_state
 from crdtmesh.runtime.workflow import Workflow
 from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS
 from crdtmesh.testing.cluster.world.shapes import PathShape

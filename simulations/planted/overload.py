@@ -2,9 +2,9 @@
 
 from collections.abc import Sequence
 
-from crdtmesh.runtime.registry.queue_times import Shedder
-from crdtmesh.runtime.registry.records import Turn
-from crdtmesh.runtime.turns.fair_order import FairOrder
+from crdtmesh.runtime.records.queue_times import Shedder
+from crdtmesh.runtime.records.records import Turn
+from crdtmesh.runtime.turns.mailboxes.fair_order import FairOrder
 from crdtmesh.testing.cluster.world.scheduler import SECOND_NS
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted

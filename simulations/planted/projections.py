@@ -4,9 +4,9 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
-from crdtmesh.runtime.durable import projection_tracks
-from crdtmesh.runtime.turns import event_pipeline
-from crdtmesh.runtime.turns.deduplication import RUN, Deduplication
+from crdtmesh.runtime.durable.projections import tracks as projection_tracks
+from crdtmesh.runtime.turns.deduplication.deduplication import RUN, Deduplication
+from crdtmesh.runtime.turns.mailboxes import event_pipeline
 from crdtmesh.testing.cluster.world.scheduler import SECOND_NS
 from simulations.planted.actors import busy
 from simulations.planted.patching import Patch

@@ -20,14 +20,14 @@ from crdtmesh.replication.log.checkpoint import Checkpoints
 from crdtmesh.replication.messages import Repair
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.quorum import coordinator, writes
+from crdtmesh.replication.quorum.coordinator import coordinator, writes
 from crdtmesh.replication.replay import Replay
-from crdtmesh.replication.state.divergence import Divergence
-from crdtmesh.replication.state.entry import Entry
-from crdtmesh.replication.state.expiry import Expiry
-from crdtmesh.replication.state.own_dots import OwnDots
-from crdtmesh.replication.state.shard import Shard
-from crdtmesh.runtime.turns.replies import Replies
+from crdtmesh.replication.state.entries.entry import Entry
+from crdtmesh.replication.state.expiry.expiry import Expiry
+from crdtmesh.replication.state.shards.divergence import Divergence
+from crdtmesh.replication.state.shards.own_dots import OwnDots
+from crdtmesh.replication.state.shards.shard import Shard
+from crdtmesh.runtime.turns.replies.replies import Replies
 from crdtmesh.runtime.turns.turnless_updates import TurnlessUpdates
 from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS
 from crdtmesh.testing.cluster.world.shapes import DiskShape, PathShape

@@ -9,25 +9,25 @@ from typing import Any
 
 from crdtmesh.common.levels import LOCAL
 from crdtmesh.crdts.core.operations import Operation
-from crdtmesh.edge.grpc_api import state as edge_state
+from crdtmesh.edge.grpc_api.state import state as edge_state
 from crdtmesh.engine.replica_requests import ReplicaRequests
 from crdtmesh.replication import updates as updating
 from crdtmesh.replication.log.loader import RowLoader
 from crdtmesh.replication.options import ReplicationOptions
-from crdtmesh.replication.quorum.coordinator import Coordinator
+from crdtmesh.replication.quorum.catch_up.recovery import Recovery
+from crdtmesh.replication.quorum.coordinator.coordinator import Coordinator
 from crdtmesh.replication.quorum.quorum import Quorum
-from crdtmesh.replication.quorum.recovery import Recovery
 from crdtmesh.replication.quorum.session_tokens import Tokens
 from crdtmesh.replication.quorum.voter_lists import VoterLists
 from crdtmesh.replication.quorum.voter_registrations import VoterRegistrations
-from crdtmesh.replication.state import operation_ids
-from crdtmesh.replication.state.expiry import Expiry
-from crdtmesh.replication.state.shard import Shard
+from crdtmesh.replication.state.entries import operation_ids
+from crdtmesh.replication.state.expiry.expiry import Expiry
+from crdtmesh.replication.state.shards.shard import Shard
 from crdtmesh.replication.transfer.merge import Merge
 from crdtmesh.replication.update import Update, UpdateResult
 from crdtmesh.replication.updates import Updates
 from crdtmesh.replication.watch.subscription import Watch
-from crdtmesh.runtime.turns import state_access
+from crdtmesh.runtime.turns.ballots import state_access
 from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS
 from crdtmesh.testing.cluster.world.shapes import DiskShape, PathShape
 from simulations.planted.patching import Patch

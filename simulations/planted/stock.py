@@ -7,11 +7,11 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.node.rights import counter_rights, own_rights, stranded_rights
 from crdtmesh.node.rights.run_owners import Disk, RunOwners
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.runtime.messaging.rights_exchange import RightsExchange, RightsRequest
-from crdtmesh.runtime.messaging.rights_fetcher import RightsFetcher
-from crdtmesh.runtime.registry.records import Turn
-from crdtmesh.runtime.turns import rights_waits
-from crdtmesh.runtime.turns.rights_waits import RightsWaits
+from crdtmesh.runtime.records.records import Turn
+from crdtmesh.runtime.rights.exchange import RightsExchange, RightsRequest
+from crdtmesh.runtime.rights.fetcher import RightsFetcher
+from crdtmesh.runtime.turns.writes import rights_waits
+from crdtmesh.runtime.turns.writes.rights_waits import RightsWaits
 from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted

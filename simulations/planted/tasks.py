@@ -5,25 +5,25 @@ from functools import partial
 
 from crdtmesh.engine.sleep_watch import SleepWatch
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.quorum.lease import Lease, LeaseState
-from crdtmesh.replication.quorum.voter_clock import VoterClock
-from crdtmesh.runtime.durable.attempts import Attempts
-from crdtmesh.runtime.durable.call_commands import CallCommands
-from crdtmesh.runtime.durable.call_list import ListedCall
-from crdtmesh.runtime.durable.dispatcher import Dispatcher, _Run
-from crdtmesh.runtime.durable.ownership import Ownership, Permit, Queue
-from crdtmesh.runtime.durable.retry import Retry
+from crdtmesh.replication.quorum.lease.lease import Lease, LeaseState
+from crdtmesh.replication.quorum.lease.voter_clock import VoterClock
+from crdtmesh.runtime.durable.control.call_commands import CallCommands
+from crdtmesh.runtime.durable.delivery.attempts import Attempts
+from crdtmesh.runtime.durable.delivery.dispatcher import Dispatcher, _Run
+from crdtmesh.runtime.durable.delivery.ownership import Ownership, Permit, Queue
+from crdtmesh.runtime.durable.listing.call_list import ListedCall
+from crdtmesh.runtime.durable.tasks.retry import Retry
+from crdtmesh.runtime.kernel.kernel import Kernel
 from crdtmesh.runtime.liveness.liveness import Liveness
 from crdtmesh.runtime.liveness.witnesses import Witnesses
 from crdtmesh.runtime.messages import CallFailure, TaskGuard
-from crdtmesh.runtime.registry.kernel import Kernel
-from crdtmesh.runtime.registry.lease_view import LeaseView
-from crdtmesh.runtime.registry.records import Activation
-from crdtmesh.runtime.registry.standing.rules import Absence
+from crdtmesh.runtime.records.records import Activation
 from crdtmesh.runtime.routing.peer_requests import RequestKind
+from crdtmesh.runtime.standing.lease_view import LeaseView
+from crdtmesh.runtime.standing.rules import Absence
+from crdtmesh.runtime.turns.deduplication.pending_routes import PendingRoutes
+from crdtmesh.runtime.turns.deduplication.task_pins import Admission, TaskPins
 from crdtmesh.runtime.turns.dispatch import Turns
-from crdtmesh.runtime.turns.pending_routes import PendingRoutes
-from crdtmesh.runtime.turns.task_pins import Admission, TaskPins
 from simulations.outages.sleep import asleep
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted

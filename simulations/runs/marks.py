@@ -19,11 +19,11 @@ from crdtmesh.replication.anti_entropy.repair_session import RepairSession
 from crdtmesh.replication.log.checkpoint import Checkpoints
 from crdtmesh.replication.offloaded_joins import OffloadedJoin
 from crdtmesh.replication.push.tree import Relay
-from crdtmesh.replication.quorum.request_sender import RequestSender
+from crdtmesh.replication.quorum.coordinator.request_sender import RequestSender
+from crdtmesh.replication.quorum.coordinator.writes import QuorumWrites
 from crdtmesh.replication.quorum.session_tokens import Tokens
-from crdtmesh.replication.quorum.writes import QuorumWrites
-from crdtmesh.replication.state.entry import Entry
-from crdtmesh.replication.state.shard import Shard
+from crdtmesh.replication.state.entries.entry import Entry
+from crdtmesh.replication.state.shards.shard import Shard
 from crdtmesh.replication.transfer.audit import Auditor
 from crdtmesh.replication.transfer.sender import OutgoingTransfers
 from crdtmesh.replication.transfer.transfer import Transfer
@@ -32,8 +32,8 @@ from crdtmesh.replication.watch.subscription import Watch
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.routing.lifecycle import Lifecycle
 from crdtmesh.runtime.routing.peers import PeerCalls
-from crdtmesh.runtime.turns.replies import Replies
-from crdtmesh.runtime.turns.results import Results
+from crdtmesh.runtime.turns.replies.replies import Replies
+from crdtmesh.runtime.turns.writes.results import Results
 from gossip.refutation import Refuter
 from gossip.rules import Rules
 

@@ -6,7 +6,7 @@ arrive in a basket that never expires, on every node.
 """
 
 from crdtmesh.replication.options import ReplicationOptions
-from crdtmesh.replication.state.expiry import GRACE_MS, TAKEOVER_MS
+from crdtmesh.replication.state.expiry.expiry import GRACE_MS, TAKEOVER_MS
 from simulations.scenarios.by_hand import ManualMesh
 
 TTL_MS = 1_000

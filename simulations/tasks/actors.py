@@ -14,7 +14,7 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.sdk.actors.context import Context
+from crdtmesh.sdk.actors.context.context import Context
 from crdtmesh.sdk.actors.decorators import action
 from crdtmesh.sdk.actors.retry import Retry
 from crdtmesh.sdk.actors.system import System

@@ -13,8 +13,8 @@ from crdtmesh.common.call_metadata import JOB_METADATA
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.edge.unary_calls import PendingCalls, Reply
 from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.runtime.durable.call_index import id_of
-from crdtmesh.runtime.durable.dead_letters import DeadLetter
+from crdtmesh.runtime.durable.delivery.call_index import id_of
+from crdtmesh.runtime.durable.delivery.dead_letters import DeadLetter
 from crdtmesh.runtime.errors import Outcome
 from crdtmesh.runtime.messages import CallExtra, CallFailure
 from crdtmesh.runtime.state import state_lineage

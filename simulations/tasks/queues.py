@@ -15,15 +15,15 @@ from functools import partial
 from typing import Any, Final
 
 from crdtmesh.common.call_metadata import JOB_METADATA, JOB_NEW_METADATA
-from crdtmesh.edge.grpc_api.failures import Failed
-from crdtmesh.edge.grpc_api.queues import Batch, Queues
+from crdtmesh.edge.grpc_api.calls.failures import Failed
+from crdtmesh.edge.grpc_api.durable.queues import Batch, Queues
 from crdtmesh.edge.unary_calls import PendingCalls
 from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.runtime.durable.queue_control import Phase
+from crdtmesh.runtime.durable.control.queue_control import Phase
+from crdtmesh.runtime.kernel.pauses import Selector
 from crdtmesh.runtime.messages import CallExtra, CallFailure
-from crdtmesh.runtime.registry.pauses import Selector
 from crdtmesh.runtime.workflow import NO_DELAY, Broadcast
-from crdtmesh.sdk.actors.context import Context
+from crdtmesh.sdk.actors.context.context import Context
 from crdtmesh.sdk.actors.decorators import action, listens
 from crdtmesh.sdk.actors.retry import RetryAfter
 from crdtmesh.sdk.actors.system import System

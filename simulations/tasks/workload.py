@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from crdtmesh.common.call_metadata import CALL_ID_METADATA
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.quorum.lease import LeaseState
+from crdtmesh.replication.quorum.lease.lease import LeaseState
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import OPAQUE_TYPE
 from crdtmesh.runtime.messages import STATE_CHANGED, CallExtra, ReplyColumns

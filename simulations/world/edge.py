@@ -10,9 +10,9 @@ from typing import Any
 
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.edge.access import Access
-from crdtmesh.edge.grpc_api.actors import ActorsServicer
-from crdtmesh.edge.grpc_api.errors import ERROR_TRAILER, OUTCOME_TRAILER
-from crdtmesh.edge.grpc_api.state import StateServicer
+from crdtmesh.edge.grpc_api.actors.actors import ActorsServicer
+from crdtmesh.edge.grpc_api.calls.errors import ERROR_TRAILER, OUTCOME_TRAILER
+from crdtmesh.edge.grpc_api.state.state import StateServicer
 from crdtmesh.edge.unary_calls import PendingCalls, Reply
 from crdtmesh.engine.engine import Engine
 from crdtmesh.replication.outputs import EntryKey

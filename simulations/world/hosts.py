@@ -16,11 +16,11 @@ import grpc
 import grpc.aio
 
 from crdtmesh.crdts.core.operations import Operation
-from crdtmesh.edge.grpc_api.host_stream import HostStream
+from crdtmesh.edge.grpc_api.hosts.host_stream import HostStream
 from crdtmesh.edge.unary_calls import PendingCalls, Reply
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.messages import CallExtra, CallFailure, TurnColumns
-from crdtmesh.sdk.actors.context import Context
+from crdtmesh.sdk.actors.context.context import Context
 from crdtmesh.sdk.actors.decorators import action
 from crdtmesh.sdk.actors.system import System
 from crdtmesh.sdk.errors import error_for

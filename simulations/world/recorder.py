@@ -14,9 +14,9 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.levels import MESH_SYSTEM, voters_key
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
-from crdtmesh.replication.state.entry import Snapshot
-from crdtmesh.replication.state.large_pieces import DOCUMENT_TYPE
-from crdtmesh.replication.state.shard import Shard
+from crdtmesh.replication.state.entries.entry import Snapshot
+from crdtmesh.replication.state.entries.large_pieces import DOCUMENT_TYPE
+from crdtmesh.replication.state.shards.shard import Shard
 from crdtmesh.replication.update import Update, UpdateResult
 from simulations.clients.history import Applied, Call, including
 

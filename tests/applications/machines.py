@@ -19,7 +19,7 @@ from crdtmesh.node.node import Node
 from crdtmesh.persistence.node_files import COPIED_RUNS, RUNS
 from crdtmesh.replication.levels import MESH_SYSTEM
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.state.stability import prefixes
+from crdtmesh.replication.state.shards.stability import prefixes
 from crdtmesh.sdk import CallError
 from crdtmesh.testing.cluster import deployment, runs, settling
 from crdtmesh.testing.cluster.world.shapes import DiskShape, PathShape

@@ -6,12 +6,12 @@ from typing import NamedTuple
 from unittest import mock
 
 from crdtmesh.runtime import wiring
-from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
-from crdtmesh.runtime.registry.standing.view import StandingView
-from crdtmesh.runtime.turns import event_pipeline
-from crdtmesh.runtime.turns.late_attempts import LateAttempts
-from crdtmesh.runtime.turns.pending_routes import PendingRoutes
-from crdtmesh.runtime.turns.released_holds import ReleasedHolds
+from crdtmesh.runtime.durable.calls.scheduled_calls import ScheduledCalls
+from crdtmesh.runtime.standing.view import StandingView
+from crdtmesh.runtime.turns.deduplication.late_attempts import LateAttempts
+from crdtmesh.runtime.turns.deduplication.pending_routes import PendingRoutes
+from crdtmesh.runtime.turns.deduplication.released_holds import ReleasedHolds
+from crdtmesh.runtime.turns.mailboxes import event_pipeline
 
 
 class Bug(NamedTuple):

@@ -12,9 +12,9 @@ from collections.abc import Collection, Coroutine, Iterator
 from typing import Any, NamedTuple
 from unittest import mock
 
-from crdtmesh.replication.state import operation_ids
+from crdtmesh.replication.state.entries import operation_ids
 from crdtmesh.runtime.state import state_lineage
-from crdtmesh.runtime.turns import waiting_routes
+from crdtmesh.runtime.turns.deduplication import waiting_routes
 from crdtmesh.sdk import Client, System, action
 from crdtmesh.sdk.host.host import Host
 from crdtmesh.testing.cluster import simulation

@@ -23,7 +23,7 @@ PACKETS: Final = "tests/unit/gossip/test_packets.py"
 SECURITY: Final = "tests/unit/crdtmesh/node/security/test_security.py"
 FUZZ: Final = "tests/property/test_gossip_fuzz.py"
 CALLS: Final = "tests/unit/crdtmesh/runtime/test_calls.py"
-ACTIVATION: Final = "tests/unit/crdtmesh/runtime/registry/test_activation.py"
+ACTIVATION: Final = "tests/unit/crdtmesh/runtime/records/test_activation.py"
 LOGS: Final = "tests/unit/crdtmesh/observability/test_logs.py"
 TRUST: Final = "tests/attacks/test_trust.py"
 OUTDATED: Final = "tests/attacks/test_outdated_credentials.py"
@@ -94,7 +94,7 @@ ROWS: Final = (
         attack="Forged acknowledgements of a quorum",
         guard="each peer counts once, by the name in its certificate",
         tests=(
-            "tests/unit/crdtmesh/replication/quorum/test_writes.py::test_peer_that_confirms_twice_counts_once",
+            "tests/unit/crdtmesh/replication/quorum/coordinator/test_writes.py::test_peer_that_confirms_twice_counts_once",
             f"{HOSTILE}::test_payload_of_a_peer_without_a_link_is_rejected",
         ),
     ),
@@ -150,7 +150,7 @@ ROWS: Final = (
         tests=(
             f"{PACKETS}::test_a_decompression_bomb_is_refused",
             f"{PACKETS}::test_bombs_in_one_packet_share_one_budget",
-            "tests/e2e/test_bombs.py::test_a_compressed_message_is_no_way_around_the_limit",
+            "tests/e2e/security/test_bombs.py::test_a_compressed_message_is_no_way_around_the_limit",
         ),
     ),
     Row(
@@ -170,7 +170,7 @@ ROWS: Final = (
             f"{OWN}::test_protobuf_json_conversion_occurs_only_in_known_modules",
             "tests/unit/crdtmesh/edge/contracts/test_transcoding.py::test_request_with_too_many_objects_is_refused",
             "tests/unit/crdtmesh/edge/contracts/test_transcoding.py::test_an_answer_nested_beyond_the_stack_is_refused",
-            "tests/e2e/test_bombs.py::test_an_any_nested_ten_thousand_deep_is_carried_unread",
+            "tests/e2e/security/test_bombs.py::test_an_any_nested_ten_thousand_deep_is_carried_unread",
             "tests/unit/crdtmesh/wire/test_payloads.py::test_nesting_beyond_the_stack_is_refused",
         ),
     ),

@@ -21,7 +21,7 @@ from crdtmesh.replication.outputs import EntryKey, Persist, SendTo
 from crdtmesh.replication.replica import Replica
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.messages import StateUpdate
-from crdtmesh.runtime.registry.placement import owner
+from crdtmesh.runtime.placement.placement import owner
 from crdtmesh.wire.gen.spawn.actors import protocol_pb2
 from gossip.codec import encode
 from gossip.config import LAN

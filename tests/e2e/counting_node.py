@@ -5,8 +5,8 @@ import os
 import runpy
 from pathlib import Path
 
-from crdtmesh.replication.state.entry_table import EntryTable
-from crdtmesh.replication.state.sorted_keys import SortedKeys
+from crdtmesh.replication.state.shards.entry_table import EntryTable
+from crdtmesh.replication.state.shards.sorted_keys import SortedKeys
 
 COUNTER_VARIABLE = "VISITS_PATH"
 

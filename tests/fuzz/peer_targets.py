@@ -26,13 +26,13 @@ from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey, SendTo
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.runtime.durable.call_list import Selection
-from crdtmesh.runtime.durable.call_positions import START, parse_token
-from crdtmesh.runtime.durable.call_queries import encode_query, parse_query
+from crdtmesh.runtime.durable.listing.call_list import Selection
+from crdtmesh.runtime.durable.listing.positions import START, parse_token
+from crdtmesh.runtime.durable.listing.queries import encode_query, parse_query
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.liveness.failure_detector import decode_silences, encode_silences
 from crdtmesh.runtime.messages import CallFailure, ReplyColumns
-from crdtmesh.runtime.messaging.rights_exchange import RightsRequest, parse_request
+from crdtmesh.runtime.rights.exchange import RightsRequest, parse_request
 from crdtmesh.runtime.routing.peer_codec import Malformed, encode_calls, encode_replies
 from crdtmesh.runtime.routing.peer_codec import decode as decode_peer
 from crdtmesh.runtime.state.counter_shares import Demand
@@ -270,7 +270,7 @@ TARGETS: Final = (
     Target("replication", ("crdtmesh.replication.", "crdtmesh.crdts."), _replications, _replication),
     Target(
         "rights_request",
-        ("crdtmesh.runtime.messaging.rights_exchange", "crdtmesh.crdts.core.scalars"),
+        ("crdtmesh.runtime.rights.exchange", "crdtmesh.crdts.core.scalars"),
         _rights_request_seeds,
         _rights_request,
     ),
@@ -282,13 +282,13 @@ TARGETS: Final = (
     ),
     Target(
         "call_query",
-        ("crdtmesh.runtime.durable.call_",),
+        ("crdtmesh.runtime.durable.listing.",),
         lambda: [encode_query(Selection(after=START), 9)],
         parse_query,
     ),
     Target(
         "page_token",
-        ("crdtmesh.runtime.durable.call_",),
+        ("crdtmesh.runtime.durable.listing.",),
         lambda: [START.token().encode()],
         lambda data: parse_token(data.decode("utf-8", "replace")),
     ),

@@ -24,9 +24,9 @@ from crdtmesh.identity.keys import encode_keys, parse_keys
 from crdtmesh.identity.names import parse as parse_name
 from crdtmesh.persistence.sql.mariadb_greeting import lacks_tls
 from crdtmesh.persistence.sql.spawn_table import UnreadableSnapshot, decrypt, parse_tags
-from crdtmesh.runtime.durable.finished_tasks import batch_in
-from crdtmesh.runtime.messaging.message_blocks import head_of, message_in
+from crdtmesh.runtime.durable.tasks.finished_tasks import batch_in
 from crdtmesh.runtime.state import ancestry, receipts
+from crdtmesh.runtime.topics.message_blocks import head_of, message_in
 from crdtmesh.sdk import RetryAfter
 from tests.fuzz.engine import Target
 
@@ -149,7 +149,7 @@ def _ancestry(data: bytes) -> None:
 TARGETS: Final = (
     Target(
         "ancestry",
-        ("crdtmesh.runtime.state.ancestry", "crdtmesh.runtime.messaging.message_blocks"),
+        ("crdtmesh.runtime.state.ancestry", "crdtmesh.runtime.topics.message_blocks"),
         lambda: [b"call\x1f\x1e" + b"ab" * 22, b"1" * 19 + b"-j" + b"0" * 27, bytes(28), bytes(20) + b"\xff" * 23],
         _ancestry,
     ),

@@ -14,7 +14,7 @@ from typing import Any, Final
 from crdtmesh.sdk.client.client import Client
 from tests.hosts.enclosure import ENCLOSED
 
-_CLOCK_SOURCE: Final = Path(__file__).parents[1] / "e2e/clock_ahead.c"
+_CLOCK_SOURCE: Final = Path(__file__).parents[1] / "e2e/cluster/clock_ahead.c"
 _START_TIMEOUT_S: Final = 90.0
 
 

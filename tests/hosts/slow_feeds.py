@@ -13,9 +13,9 @@ from pathlib import Path
 
 import grpc
 
-from crdtmesh.edge.grpc_api.send_queues import limit_listeners
-from crdtmesh.edge.grpc_api.server import _OPTIONS
-from crdtmesh.edge.grpc_api.shared_port import SharedPort
+from crdtmesh.edge.grpc_api.server.send_queues import limit_listeners
+from crdtmesh.edge.grpc_api.server.server import _OPTIONS
+from crdtmesh.edge.grpc_api.server.shared_port import SharedPort
 from tests.hosts.enclosure import ENCLOSED, enclose
 
 PLAIN, TLS, SHARED, BEHIND_RELAY = range(9980, 9984)

@@ -1,7 +1,7 @@
 """`python -m tests.image [IMAGE]`: runs the container image with podman as a user would. Exits with 0 on success.
 
 The default image is the latest one tagged `crdtmesh`. The test creates and removes two containers and their volumes.
-`tests/e2e/test_container.py` runs the same steps without podman.
+`tests/e2e/deployment/test_container.py` runs the same steps without podman.
 """
 
 from __future__ import annotations

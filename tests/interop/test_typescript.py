@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from crdtmesh.sdk import Context, System, action
-from crdtmesh.sdk.actors.typescript import declarations
+from crdtmesh.sdk.actors.schemas.typescript import declarations
 from tests.interop.npm import needs_node, node
 from tests.interop.typed import system
 

@@ -4,7 +4,7 @@ from datetime import datetime, timedelta
 
 import pytest
 
-from crdtmesh.runtime.durable.outbox_relay import OutboxRelay
+from crdtmesh.runtime.durable.calls.outbox_relay import OutboxRelay
 from crdtmesh.sdk import Context, Retry, action, follows, listens
 from tests.kinds.shop import Account, retry_dead_letters, shop, simulate, wait
 

@@ -8,7 +8,7 @@ from typing import TypedDict
 import pytest
 from pydantic import create_model
 
-from crdtmesh.runtime.turns import held_outboxes
+from crdtmesh.runtime.turns.outbox import held_outboxes
 from crdtmesh.sdk import Context, ORSet, action, listens
 from crdtmesh.wire.gen.crdtmesh.v1.kept_calls_pb2 import IgnoreFieldRequest
 from tests.kinds.shop import booked, retry_dead_letters, shop, simulate, wait

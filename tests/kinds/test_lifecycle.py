@@ -7,7 +7,7 @@ from typing import NamedTuple
 import pytest
 
 from crdtmesh.cli.actors import rebuild
-from crdtmesh.edge.grpc_api import kept_calls
+from crdtmesh.edge.grpc_api.durable import kept_calls
 from crdtmesh.sdk import ActorRef, CallError, PeerLost, follows, timer
 from crdtmesh.ui import work
 from tests.kinds.actors import (

@@ -5,7 +5,7 @@ from unittest import mock
 
 import pytest
 
-from crdtmesh.runtime.durable.finished_tasks import FinishedTasks
+from crdtmesh.runtime.durable.tasks.finished_tasks import FinishedTasks
 from crdtmesh.sdk import Context, Retry, action
 from tests.applications.machines import simulate
 from tests.kinds.shop import booked, shop

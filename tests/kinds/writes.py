@@ -12,7 +12,7 @@ from crdtmesh.common.entry_keys import IGNORED_FIELDS_PREFIX, MESH_SYSTEM
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.announcements import announcement, entry_key
-from crdtmesh.runtime.turns import site_receipts
+from crdtmesh.runtime.turns.deduplication import site_receipts
 from crdtmesh.sdk import PNCounter, Retry, System, action, follows, listens, timer
 from crdtmesh.sdk.client.queues import work_pages
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, cluster_pb2, kept_calls_pb2, state_pb2

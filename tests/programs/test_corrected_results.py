@@ -10,13 +10,13 @@ import pycrdt
 import pytest
 
 import crdtmesh
+from crdtmesh.edge.contracts.generators.python_classes import generated
 from crdtmesh.edge.contracts.proto_files import read_protos
-from crdtmesh.edge.contracts.python_classes import generated
 from crdtmesh.sdk import Client, Context, RetryAfter, System, YDocument, action, follows, timer
 from crdtmesh.testing import ActorTestKit, simulated
 from tests.e2e import cli
 from tests.e2e.conftest import hosted, nodes
-from tests.e2e.test_embedded import data, end_server, start_server
+from tests.e2e.deployment.test_embedded import data, end_server, start_server
 
 __all__ = ["data", "nodes", "start_server"]
 

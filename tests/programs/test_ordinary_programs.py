@@ -18,8 +18,8 @@ import aiohttp
 import pytest
 
 from crdtmesh import __version__
+from crdtmesh.edge.contracts.generators.python_classes import generated
 from crdtmesh.edge.contracts.proto_files import read_protos
-from crdtmesh.edge.contracts.python_classes import generated
 from crdtmesh.sdk import (
     CallError,
     Client,
@@ -37,9 +37,9 @@ from crdtmesh.sdk import (
 )
 from crdtmesh.testing import ActorTestKit, check_actor
 from tests.e2e.cli import crdtmesh, eventually
+from tests.e2e.cluster.test_remote_systems import founded
 from tests.e2e.conftest import hosted, linked, nodes
 from tests.e2e.sites import local
-from tests.e2e.test_remote_systems import founded
 from tests.e2e.watch import status
 
 __all__ = ["nodes"]

@@ -7,8 +7,8 @@ import aiohttp
 import pytest
 
 from crdtmesh import __version__
+from crdtmesh.edge.contracts.generators.python_classes import generated
 from crdtmesh.edge.contracts.proto_files import read_protos
-from crdtmesh.edge.contracts.python_classes import generated
 from crdtmesh.sdk import Client, Context, RetryAfter, System, action
 from crdtmesh.testing import ActorTestKit
 from tests.e2e.cli import eventually

@@ -9,12 +9,12 @@ from typing import Any
 
 from crdtmesh.crdts.parts import SETS
 from crdtmesh.crdts.removals import removal_of
-from crdtmesh.edge.grpc_api.state_updates import state_message
+from crdtmesh.edge.grpc_api.hosts.state_updates import state_message
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import StateUpdate
-from crdtmesh.sdk.host.state_changes import decode_change
+from crdtmesh.sdk.host.copies.state_changes import decode_change
 from crdtmesh.sdk.live.registry import live_type
 from crdtmesh.wire.gen.crdtmesh.v1.actors_pb2 import TurnBatch
 from tests.unit.crdtmesh.runtime import mesh

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from crdtmesh.crdts.core.clock import HybridClock
 from crdtmesh.crdts.core.context import CausalContext
-from crdtmesh.replication.state.events import EntryName, Event, KeyDelta
-from crdtmesh.replication.state.shard import Shard
+from crdtmesh.replication.state.entries.events import EntryName, Event, KeyDelta
+from crdtmesh.replication.state.shards.shard import Shard
 from tests.property.strategies import World
 
 

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from crdtmesh.edge.grpc_api.host_stream import HostStream
+from crdtmesh.edge.grpc_api.hosts.host_stream import HostStream
 from crdtmesh.edge.unary_calls import PendingCalls
 from crdtmesh.engine.engine import Engine
 from crdtmesh.node.cores import encode_state
@@ -20,11 +20,11 @@ from crdtmesh.replication.replica import Replica
 from crdtmesh.runtime.address import ActorAddress, state_key
 from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.options import RuntimeOptions
+from crdtmesh.runtime.placement.placement import Placement
 from crdtmesh.runtime.refusals import for_caller
-from crdtmesh.runtime.registry.placement import Placement
 from crdtmesh.runtime.runtime import Runtime
 from crdtmesh.sdk import CallError, Context, JsonDocument, ORSet, RightsUnreachable, System, Text, action
-from crdtmesh.sdk.actors.called_action import action_of
+from crdtmesh.sdk.actors.calls.called_action import action_of
 from crdtmesh.sdk.errors import error_for
 from crdtmesh.sdk.host.calls import HostCalls
 from crdtmesh.testing import Replicas

@@ -8,9 +8,9 @@ from crdtmesh.crdts.core.codec import Reader, Writer
 from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.crdts.core.dots import ReplicaTable, pack_dot
 from crdtmesh.crdts.core.stores import KeyedDots, absorb_dot_fun
-from crdtmesh.replication.state.base_tree import ROOT, BaseTree, encode_step
-from crdtmesh.replication.state.events import covers
-from crdtmesh.replication.state.stability import prefixes
+from crdtmesh.replication.state.entries.events import covers
+from crdtmesh.replication.state.shards.base_tree import ROOT, BaseTree, encode_step
+from crdtmesh.replication.state.shards.stability import prefixes
 
 DOTS = [pack_dot(replica, n) for replica in range(1, 7) for n in range(1, 5)]
 

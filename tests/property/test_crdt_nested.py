@@ -18,8 +18,8 @@ from crdtmesh.crdts.core.dots import ReplicaTable
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import InvalidOperation
 from crdtmesh.crdts.state import State
-from crdtmesh.replication.state.events import EntryName
-from crdtmesh.replication.state.shard import Shard
+from crdtmesh.replication.state.entries.events import EntryName
+from crdtmesh.replication.state.shards.shard import Shard
 from crdtmesh.testing.checks import converge
 from tests.property import specifications_maps as maps
 from tests.property.strategies import OPERATIONS, REPLICA_IDS

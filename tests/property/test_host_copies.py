@@ -6,8 +6,8 @@ from crdtmesh.crdts import registry
 from crdtmesh.crdts.core import batches
 from crdtmesh.crdts.json import json_changes
 from crdtmesh.crdts.parts import DIVISIBLE, Excerpt
-from crdtmesh.replication.state import spare_store
-from crdtmesh.runtime.turns import host_copies
+from crdtmesh.replication.state.entries import spare_store
+from crdtmesh.runtime.hosts import host_copies
 from tests.property.host_copies import History, ListHistory
 
 pytestmark = [pytest.mark.stand_in, pytest.mark.filterwarnings("ignore:this replaces a")]

@@ -7,7 +7,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from crdtmesh.crdts import registry
-from crdtmesh.replication.state.unknown_types import canonical
+from crdtmesh.replication.state.entries.unknown_types import canonical
 from crdtmesh.replication.transfer.lost_parts import united
 from tests.property.strategies import worlds
 

@@ -10,9 +10,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from crdtmesh.common.entry_keys import entry_key
-from crdtmesh.sdk.actors.state_reader import StateReader
-from crdtmesh.sdk.entries.declared_actors import DeclaredActor
-from crdtmesh.sdk.entries.live_tables import LiveTables, Row
+from crdtmesh.sdk.sql.declared_actors import DeclaredActor
+from crdtmesh.sdk.sql.live_tables import LiveTables, Row
+from crdtmesh.sdk.stored_states.state_reader import StateReader
 
 
 @dataclass

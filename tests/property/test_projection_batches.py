@@ -10,8 +10,14 @@ from collections import Counter
 import pytest
 
 from tests.unit.crdtmesh.runtime.cluster import Cluster
-from tests.unit.crdtmesh.runtime.durable.projection_host import RAISES, REFUSED, ProjectionHost, applied, emit
-from tests.unit.crdtmesh.runtime.durable.test_projections import SALES, carts
+from tests.unit.crdtmesh.runtime.durable.projections.projection_host import (
+    RAISES,
+    REFUSED,
+    ProjectionHost,
+    applied,
+    emit,
+)
+from tests.unit.crdtmesh.runtime.durable.projections.test_projections import SALES, carts
 from tests.unit.crdtmesh.runtime.mesh import ECHO, definition
 
 ALWAYS = 1_000

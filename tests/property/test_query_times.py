@@ -11,10 +11,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from crdtmesh.common.entry_keys import entry_key
-from crdtmesh.sdk.actors.state_reader import StateReader
-from crdtmesh.sdk.entries import queries
-from crdtmesh.sdk.entries.comparisons import without_annotations
-from crdtmesh.sdk.entries.tables import Tables
+from crdtmesh.sdk.sql import queries
+from crdtmesh.sdk.sql.comparisons import without_annotations
+from crdtmesh.sdk.sql.tables import Tables
+from crdtmesh.sdk.stored_states.state_reader import StateReader
 
 
 @dataclass

@@ -10,9 +10,9 @@ from crdtmesh.crdts import registry
 from crdtmesh.crdts.core import values
 from crdtmesh.crdts.core.clock import HybridClock
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.state import recent_changes
-from crdtmesh.replication.state.recent_changes import RecentChanges
-from crdtmesh.replication.state.shard import Shard
+from crdtmesh.replication.state.shards import recent_changes
+from crdtmesh.replication.state.shards.recent_changes import RecentChanges
+from crdtmesh.replication.state.shards.shard import Shard
 from tests.property.strategies import worlds
 from tests.property.test_replication_differences import EXAMPLES, events_of
 

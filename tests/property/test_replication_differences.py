@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from crdtmesh.crdts import registry
 from crdtmesh.replication import messages
 from crdtmesh.replication.anti_entropy.repair_session import RepairSession
-from crdtmesh.replication.state.unknown_types import canonical
+from crdtmesh.replication.state.entries.unknown_types import canonical
 from tests.property.shards import events_of, shard_of
 from tests.property.strategies import worlds
 

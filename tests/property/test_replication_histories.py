@@ -16,7 +16,7 @@ from crdtmesh.replication.exchange import Exchange
 from crdtmesh.replication.log.checkpoint import Checkpoints
 from crdtmesh.replication.messages import Repair
 from crdtmesh.replication.options import ReplicationOptions
-from crdtmesh.replication.state.shard import Shard
+from crdtmesh.replication.state.shards.shard import Shard
 from crdtmesh.replication.transfer.merge import Merge
 from crdtmesh.replication.transfer.receiver import Staging, Stagings
 from crdtmesh.replication.transfer.sender import OutgoingTransfer

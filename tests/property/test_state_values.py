@@ -15,9 +15,9 @@ import pytest
 from typing_extensions import TypedDict
 
 from crdtmesh.sdk import LWWMap, LWWRegister, MVRegister
-from crdtmesh.sdk.actors.checks import Mismatch, Purpose, check_for
-from crdtmesh.sdk.actors.conversions import json_value
-from crdtmesh.sdk.actors.opaque import OpaqueType, StateUnreadable
+from crdtmesh.sdk.stored_states.opaque import OpaqueType, StateUnreadable
+from crdtmesh.sdk.values.checks import Mismatch, Purpose, check_for
+from crdtmesh.sdk.values.conversions import json_value
 from crdtmesh.wire import payloads
 from tests.unit.crdtmesh.sdk.state_turns import after_turns
 

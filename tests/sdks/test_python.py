@@ -9,7 +9,7 @@ from pathlib import Path
 from google.protobuf import json_format
 
 from crdtmesh.sdk import JsonDocument
-from crdtmesh.sdk.host.state_changes import decode_change
+from crdtmesh.sdk.host.copies.state_changes import decode_change
 from crdtmesh.wire.gen.crdtmesh.v1.actors_pb2 import StateUpdate
 from tests.sdks import document_vectors, likeness_vectors, nested_vectors, vectors
 from tests.sdks.driver import passes

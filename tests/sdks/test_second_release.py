@@ -9,8 +9,8 @@ import pytest
 from google.protobuf.message_factory import GetMessageClass
 from google.protobuf.wrappers_pb2 import StringValue
 
+from crdtmesh.edge.contracts.generators.python_classes import generated
 from crdtmesh.edge.contracts.proto_files import read_protos
-from crdtmesh.edge.contracts.python_classes import generated
 from crdtmesh.edge.contracts.transcoding import Transcoding
 from crdtmesh.sdk import CallError, Client
 from tests.e2e.cli import eventually

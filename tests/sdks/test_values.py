@@ -13,8 +13,8 @@ import pytest
 from google.protobuf import json_format
 from google.protobuf.message_factory import GetMessageClass
 
+from crdtmesh.edge.contracts.generators.python_classes import generated
 from crdtmesh.edge.contracts.proto_files import read_protos
-from crdtmesh.edge.contracts.python_classes import generated
 from crdtmesh.edge.contracts.transcoding import Transcoding
 from crdtmesh.sdk import CallError, Client, Refused
 from tests.e2e.cli import eventually

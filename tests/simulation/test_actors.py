@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from crdtmesh.runtime.durable.cron_schedules import CronSchedules
+from crdtmesh.runtime.durable.schedules.cron_schedules import CronSchedules
 from simulations.actors import workload
 from simulations.actors.history import ActorHistory
 from simulations.actors.plan import with_actors

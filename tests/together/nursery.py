@@ -63,7 +63,7 @@ def _adapt_voters_max() -> None:
         for owner in (chooser.Chooser, platform):  # a node passes its platform's value
             owner.__init__.__kwdefaults__["replace_after_s"] = REPLACE_AFTER_S
         # The planted bugs import modules that the previous release lacks.
-        if "crdtmesh.runtime.durable.open_work" in sys.modules and (bug := os.environ.get(PLANTED)):
+        if "crdtmesh.runtime.durable.delivery.open_work" in sys.modules and (bug := os.environ.get(PLANTED)):
             from simulations.planted import late_retries, patching, queues, voters
 
             module = next((each for each in (queues, late_retries) if hasattr(each, bug)), voters)

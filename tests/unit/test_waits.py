@@ -12,15 +12,15 @@ LENIENT = re.compile(r"requests\.ask_all\(|suppress\([^)]*\b(?:LevelUnreached|Ti
 
 WAITS = {
     "edge/deletion.py": ["The paced messages before a deletion, whose handler may itself be deleting"],
-    "edge/grpc_api/answer_watch.py": ["A pause between two reads"],
-    "edge/grpc_api/history.py": ["A long poll, which returns an empty page"],
+    "edge/grpc_api/actors/answer_watch.py": ["A pause between two reads"],
+    "edge/grpc_api/actors/history.py": ["A long poll, which returns an empty page"],
     "engine/catch_up.py": ["The read before a deletion, which then fails if the entry is owed"],
-    "runtime/durable/call_commands.py": [
+    "runtime/durable/control/call_commands.py": [
         "A list, which names the silent peers",
         "The retry or skip of a projection's event, which changes nothing if it is not found",
     ],
-    "runtime/durable/queue_control.py": ["A list or a pause, which names the silent peers"],
-    "runtime/messaging/paced_calls.py": ["The search for the publishers of those paced messages"],
+    "runtime/durable/control/queue_control.py": ["A list or a pause, which names the silent peers"],
+    "runtime/topics/paced_calls.py": ["The search for the publishers of those paced messages"],
 }
 
 

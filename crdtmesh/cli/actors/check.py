@@ -16,7 +16,7 @@ from crdtmesh.cli.support.tables import echo
 from crdtmesh.sdk.errors import DefinitionError
 
 if TYPE_CHECKING:
-    from crdtmesh.sdk.actors.release_check import Finding
+    from crdtmesh.sdk.actors.schemas.release_check import Finding
     from crdtmesh.sdk.actors.system import System
     from crdtmesh.sdk.client.client import Client
 
@@ -43,7 +43,7 @@ async def command(client: Client, *, output: str, system: System, ignore: tuple[
     that have state or work but are not declared. It lists what it could not check. The exit code is 1 if the release is
     unsafe.
     """
-    from crdtmesh.sdk.actors.release_check import ReleaseCheck
+    from crdtmesh.sdk.actors.schemas.release_check import ReleaseCheck
     from crdtmesh.sdk.client.releases import release_pages
     from crdtmesh.sdk.host.host_session import registration
 

@@ -171,8 +171,8 @@ def _classes(contract: bytes) -> dict[Path, str]:
     Raises:
         ConfigError: a package is missing that the project's node needs too.
     """
+    from crdtmesh.edge.contracts.generators.python_classes import generated
     from crdtmesh.edge.contracts.proto_files import read_protos
-    from crdtmesh.edge.contracts.python_classes import generated
 
     if not any(metadata.distributions(name=_COMMON_PROTOS)):
         raise ConfigError(f"--contract needs a further package: pip install {_COMMON_PROTOS}")

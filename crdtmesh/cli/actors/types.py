@@ -19,7 +19,7 @@ def command(system: str) -> None:
     """
     from crdtmesh.errors import ConfigError
     from crdtmesh.sdk.actors.loading import load_system
-    from crdtmesh.sdk.actors.typescript import declarations
+    from crdtmesh.sdk.actors.schemas.typescript import declarations
     from crdtmesh.sdk.errors import DefinitionError
 
     try:

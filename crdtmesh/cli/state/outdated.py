@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 def warn_of_outdated(counts: Mapping[str, int], system: str) -> None:
     """Prints how many states of each actor await migration."""
-    from crdtmesh.sdk.entries.declared_actors import migration_notice
+    from crdtmesh.sdk.sql.declared_actors import migration_notice
 
     for owner, count in sorted(counts.items()):
         echo(f"warning: {visible(migration_notice(count, f'{system}/{owner}'))}", err=True)
@@ -26,8 +26,8 @@ def warn_of_outdated(counts: Mapping[str, int], system: str) -> None:
 
 async def warn_of_outdated_entries(client: Client, system: str, entries: Sequence[StateEntry]) -> None:
     """Warns of the entries that are printed as stored, although a running host would read them differently."""
-    from crdtmesh.sdk.entries.declared_actors import declared_actor, owner_of, type_url_of
     from crdtmesh.sdk.entries.read_values import decoded_state
+    from crdtmesh.sdk.sql.declared_actors import declared_actor, owner_of, type_url_of
     from crdtmesh.wire.gen.crdtmesh.v1.actors_pb2 import ListActorsRequest
 
     states = [entry for entry in entries if type_url_of(entry.value)]

@@ -13,7 +13,7 @@ import grpc
 
 from crdtmesh.common.call_metadata import TRACEPARENT, trace_in_headers
 from crdtmesh.common.levels import OPERATION_METADATA
-from crdtmesh.edge.grpc_api.errors import STATUS
+from crdtmesh.edge.grpc_api.calls.errors import STATUS
 from crdtmesh.edge.idempotency_keys import KEY_HEADER, key_in
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import STREAM_ITEM, CallFailure

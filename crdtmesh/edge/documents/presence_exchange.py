@@ -15,7 +15,7 @@ from crdtmesh.edge.documents.awareness import ClientState, pack_states, read_sta
 from crdtmesh.edge.documents.encoding import Malformed, Reader, pack_bytes, pack_number, pack_text
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.messages import ChannelMessage
-from crdtmesh.runtime.messaging.subscribers import Topic
+from crdtmesh.runtime.topics.subscribers import Topic
 
 TOPIC: Final = Topic(MESH_SYSTEM, "document presence")
 """The presence topic. Only nodes can publish in the mesh's own system."""

@@ -18,7 +18,7 @@ from crdtmesh.edge.documents.open_document import OpenDocument
 from crdtmesh.edge.documents.participant import FORBIDDEN, RESET, TOO_LATE, UNAUTHORIZED, Participant
 from crdtmesh.edge.documents.presence_exchange import Name
 from crdtmesh.edge.documents.reconnect_throttle import ReconnectThrottle
-from crdtmesh.edge.grpc_api.call_guard import MALFORMED, OnRejected
+from crdtmesh.edge.grpc_api.server.call_guard import MALFORMED, OnRejected
 
 AUTH_TIMEOUT_S: Final = 15.0
 """How long a Hocuspocus provider may take to present its ticket."""

@@ -7,14 +7,14 @@ from collections.abc import Mapping, Sequence
 from typing import Protocol
 
 from crdtmesh.edge.access import CALLER_ROLE, current
-from crdtmesh.edge.grpc_api.context import Context, timeout_ms_of
+from crdtmesh.edge.grpc_api.calls.context import Context, timeout_ms_of
+from crdtmesh.edge.grpc_api.calls.failures import Failed, answering
 from crdtmesh.edge.grpc_api.entry_changes import ChangesView, changes_to_proto
-from crdtmesh.edge.grpc_api.failures import Failed, answering
 from crdtmesh.edge.private_entries import refuse_private
 from crdtmesh.identity.errors import IdentityError
 from crdtmesh.replication.outputs import EntryKey, Explanation, Intervals
 from crdtmesh.runtime.errors import ErrorCode, RuntimeRefusal
-from crdtmesh.runtime.registry.standing.rules import Basis
+from crdtmesh.runtime.standing.rules import Basis
 from crdtmesh.wire import values
 from crdtmesh.wire.gen.crdtmesh.v1 import cluster_pb2, cluster_pb2_grpc, state_pb2
 

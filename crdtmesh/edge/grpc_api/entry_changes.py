@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.state.recent_changes import Reading
+from crdtmesh.replication.state.shards.recent_changes import Reading
 from crdtmesh.runtime.state.opaque_state import OpaqueState, to_plain
 from crdtmesh.wire import values
 from crdtmesh.wire.gen.crdtmesh.v1 import cluster_pb2, state_pb2, values_pb2

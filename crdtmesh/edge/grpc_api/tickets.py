@@ -6,8 +6,8 @@ import time
 from typing import Final, get_args
 
 from crdtmesh.edge.access import METHODS, Access, current
-from crdtmesh.edge.grpc_api.context import Context
-from crdtmesh.edge.grpc_api.failures import Failed, answering
+from crdtmesh.edge.grpc_api.calls.context import Context
+from crdtmesh.edge.grpc_api.calls.failures import Failed, answering
 from crdtmesh.identity.tickets import TTL_S_MAX, Right, Ticket, sign_ticket
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.wire.gen.crdtmesh.v1 import tickets_pb2, tickets_pb2_grpc

@@ -12,7 +12,7 @@ from crdtmesh.replication.agreement.registers import REGISTER_TYPE
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
 from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.runtime.durable.projection_tracks import state_of
+from crdtmesh.runtime.durable.projections.tracks import state_of
 from crdtmesh.runtime.state.history.rows import RowLog, find_row, row_prefix
 from crdtmesh.runtime.state.linearizable_registers import live_lineage
 

@@ -24,12 +24,12 @@ from crdtmesh.edge.views.schema import CONVERSION_ERRORS, key_in
 from crdtmesh.engine.engine import Engine
 from crdtmesh.observability import logs
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.state.operation_ids import SEPARATOR
+from crdtmesh.replication.state.entries.operation_ids import SEPARATOR
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import Follow
-from crdtmesh.runtime.durable.projection_tracks import state_of
+from crdtmesh.runtime.durable.projections.tracks import state_of
 from crdtmesh.runtime.errors import ErrorCode
-from crdtmesh.runtime.registry.records import CallTuple
+from crdtmesh.runtime.records.records import CallTuple
 from crdtmesh.runtime.state.history.rows import ViewTable
 from crdtmesh.runtime.state.linearizable_registers import live_lineage
 

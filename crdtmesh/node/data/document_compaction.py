@@ -19,11 +19,11 @@ from crdtmesh.crdts.yjs.yjs_rewriting import STEP_BYTES_MAX
 from crdtmesh.engine.engine import Engine, wall_clock_ms
 from crdtmesh.replication.errors import ReplicationError, SnapshotInUse
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.state.entry_sizes import length_of
-from crdtmesh.replication.state.large_pieces import DOCUMENT_TYPE
+from crdtmesh.replication.state.entries.entry_sizes import length_of
+from crdtmesh.replication.state.entries.large_pieces import DOCUMENT_TYPE
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import address_of
-from crdtmesh.runtime.registry.placement import owner
+from crdtmesh.runtime.placement.placement import owner
 
 DELAY_S: Final = 10.0
 """Delay from a change to the first compaction check, and between checks.

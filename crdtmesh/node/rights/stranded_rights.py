@@ -13,8 +13,8 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import Final
 
 from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.edge.grpc_api.calls.failures import Failed
 from crdtmesh.edge.grpc_api.cluster import MajorityMissing, ReclaimBusy
-from crdtmesh.edge.grpc_api.failures import Failed
 from crdtmesh.edge.unary_calls import PendingCalls
 from crdtmesh.engine.engine import Engine
 from crdtmesh.engine.ports import LevelUnreached

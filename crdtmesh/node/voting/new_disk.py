@@ -1,7 +1,8 @@
 """Remembers across restarts that a node's disk began empty or as a backup, until the node has had a majority.
 
 Such a disk may lack what the node did before, such as ending a job. A voter stores that it has counted toward quorum
-(`quorum.recovery`), but a non-voter does not. The file marks the exception, so disks of earlier releases need none.
+(`quorum.catch_up.recovery`), but a non-voter does not. The file marks the exception, so disks of earlier releases need
+none.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ import contextlib
 from typing import Final
 
 from crdtmesh.persistence.node_files import NEW_DISK, NodeFiles
-from crdtmesh.replication.quorum.lease import Lease
+from crdtmesh.replication.quorum.lease.lease import Lease
 
 _POLL_S: Final = 1.0
 

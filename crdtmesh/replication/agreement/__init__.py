@@ -15,7 +15,8 @@ Invariants:
 - A voter never confirms a write whose ballot is lower than the ballot that it has promised.
 - Among concurrent values, the greatest stamp (ballot, write number) wins, regardless of the clocks.
 
-Unlike in Paxos, a refused write still replicates, so a later proposer may adopt it (`runtime.turns.in_doubt_writes`).
+Unlike in Paxos, a refused write still replicates, so a later proposer may adopt it
+(`runtime.turns.ballots.in_doubt_writes`).
 
 Read `ballots` first, then `promises` and `registers`.
 """

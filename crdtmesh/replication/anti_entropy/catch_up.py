@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.replication.kernel import Kernel
 from crdtmesh.replication.outputs import CaughtUp
-from crdtmesh.replication.state.shard import Shard
+from crdtmesh.replication.state.shards.shard import Shard
 
 
 class CatchUp:

@@ -17,7 +17,7 @@ from typing import Final, NamedTuple
 
 from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.replication.options import ReplicationOptions
-from crdtmesh.replication.state.shard import Shard
+from crdtmesh.replication.state.shards.shard import Shard
 
 # Anti-entropy gives a push a grace period to arrive before it repairs the event. That period is at least 1/_FLOOR_SHARE
 # of the interval between rounds, because a shorter period would not repair anything sooner.

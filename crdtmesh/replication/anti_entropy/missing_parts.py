@@ -3,8 +3,8 @@
 from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.crdts.core.dots import Dot
 from crdtmesh.replication import messages
-from crdtmesh.replication.state.events import EntryState
-from crdtmesh.replication.state.rows import read_row
+from crdtmesh.replication.state.entries.events import EntryState
+from crdtmesh.replication.state.entries.rows import read_row
 
 
 def encode_lacking(repair: messages.Repair, theirs: CausalContext) -> bytes:

@@ -9,9 +9,9 @@ from crdtmesh.replication import messages as wire
 from crdtmesh.replication.anti_entropy.repair_session import RepairSession
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.state.expiry import expiry_key
-from crdtmesh.replication.state.index_walk import IndexWalk
-from crdtmesh.replication.state.shard import Shard
+from crdtmesh.replication.state.expiry.expiry import expiry_key
+from crdtmesh.replication.state.shards.index_walk import IndexWalk
+from crdtmesh.replication.state.shards.shard import Shard
 
 # Session number of a REPAIR that is sent for a quorum read or write. Unlike a repair by anti-entropy, it is no sign of
 # lost pushes, so the receiver does not speed up its rounds.

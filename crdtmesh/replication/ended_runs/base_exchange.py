@@ -1,4 +1,4 @@
-"""Adds the dots of ended runs to the shared bases (`state.base_tree`), and replicates the steps.
+"""Adds the dots of ended runs to the shared bases (`state.shards.base_tree`), and replicates the steps.
 
     A                                        B
     BASES  replica id, checksums       ──►            on a new link, after a change, and while the checksums differ
@@ -22,10 +22,10 @@ from crdtmesh.replication.log.checkpoint import step_record
 from crdtmesh.replication.messages import Kind
 from crdtmesh.replication.options import SECOND_NS
 from crdtmesh.replication.quorum.voter_lists import VoterLists
-from crdtmesh.replication.state.base_tree import ROOT, decode_step, encode_step, step_name
-from crdtmesh.replication.state.keyspace import checked_system
-from crdtmesh.replication.state.shard import Shard
-from crdtmesh.replication.state.systems import System
+from crdtmesh.replication.state.entries.keyspace import checked_system
+from crdtmesh.replication.state.shards.base_tree import ROOT, decode_step, encode_step, step_name
+from crdtmesh.replication.state.shards.shard import Shard
+from crdtmesh.replication.state.shards.systems import System
 from crdtmesh.replication.task_kinds import Timer
 
 # Time between checks for ended runs.

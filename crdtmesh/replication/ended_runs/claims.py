@@ -10,7 +10,7 @@ from crdtmesh.crdts.core.dots import DOT_BITS, N_MAX, REPLICA_ID_BYTES
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.levels import MESH_SYSTEM
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.state.systems import Systems
+from crdtmesh.replication.state.shards.systems import Systems
 
 CLAIMS_KEY: Final = EntryKey(MESH_SYSTEM, "ended-runs\x1fclaims", "LWWMap")
 """Maps a run's replica id, in hex, to its `Claim`. A run replaces the claims of its predecessors."""

@@ -14,7 +14,7 @@ from crdtmesh.crdts.core.bases import count_dots
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.levels import MESH_SYSTEM
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.state.systems import Systems
+from crdtmesh.replication.state.shards.systems import Systems
 
 # The braces put all pages into one shard.
 _PREFIX: Final = "{ended-runs}\x1fledger-"

@@ -15,8 +15,8 @@ from typing import Final
 
 from crdtmesh.crdts import registry
 from crdtmesh.crdts.core.context import CausalContext
-from crdtmesh.replication.state.events import Event
-from crdtmesh.replication.state.shard import Shard
+from crdtmesh.replication.state.entries.events import Event
+from crdtmesh.replication.state.shards.shard import Shard
 
 _WITH_TOTALS: Final = {"BoundedCounter", "GCounter", "ORMap", "PNCounter", "PNCounterMap", "RWMap"}
 

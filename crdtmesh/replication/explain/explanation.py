@@ -9,11 +9,11 @@ from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.crdts.core.dots import ReplicaTable
 from crdtmesh.replication.agreement.registers import value_of
 from crdtmesh.replication.outputs import EntryKey, Explanation, Intervals, Writer
-from crdtmesh.replication.state.entry_sizes import length_of
-from crdtmesh.replication.state.events import AnyType
-from crdtmesh.replication.state.keyspace import shard_number
-from crdtmesh.replication.state.systems import Systems
-from crdtmesh.replication.state.unknown_types import canonical
+from crdtmesh.replication.state.entries.entry_sizes import length_of
+from crdtmesh.replication.state.entries.events import AnyType
+from crdtmesh.replication.state.entries.keyspace import shard_number
+from crdtmesh.replication.state.entries.unknown_types import canonical
+from crdtmesh.replication.state.shards.systems import Systems
 
 # Limit on the dot ranges reported per replica id and set of dots (live, applied, known). Enough to show the gaps.
 INTERVALS_MAX: Final = 100

@@ -10,7 +10,7 @@ from crdtmesh.replication.explain.messages import Request, Response, encode_requ
 from crdtmesh.replication.kernel import Kernel
 from crdtmesh.replication.offload import DeferredMessage
 from crdtmesh.replication.outputs import EntryKey, Explanation, PeerExplained
-from crdtmesh.replication.state.systems import System
+from crdtmesh.replication.state.shards.systems import System
 from crdtmesh.replication.task_kinds import Timer
 
 ASKED_MAX: Final = 64

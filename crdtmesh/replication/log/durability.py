@@ -14,8 +14,8 @@ from collections.abc import Iterable, Sequence
 from crdtmesh.common.durations import NEVER_MS, SYNC_MS
 from crdtmesh.common.entry_keys import KeyPattern
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.state.events import Event
-from crdtmesh.replication.state.key_rules import KeyRules
+from crdtmesh.replication.state.entries.events import Event
+from crdtmesh.replication.state.entries.key_rules import KeyRules
 
 
 class Durability:

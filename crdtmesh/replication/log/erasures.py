@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Final
 
 from crdtmesh.replication.levels import MESH_SYSTEM
-from crdtmesh.replication.state.operation_ids import SEPARATOR
+from crdtmesh.replication.state.entries.operation_ids import SEPARATOR
 from crdtmesh.replication.task_kinds import NEVER_NS, Timer, TimerKey, Timers
 
 DELAY_NS: Final = 4_000_000_000

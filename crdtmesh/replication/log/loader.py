@@ -26,10 +26,10 @@ from crdtmesh.replication.log.checkpoint import (
     ShardName,
 )
 from crdtmesh.replication.options import MESSAGE_BYTES_MAX
-from crdtmesh.replication.state.entry_table import EntryTable
-from crdtmesh.replication.state.rows import name_in
-from crdtmesh.replication.state.shard import Shard
-from crdtmesh.replication.state.systems import Systems
+from crdtmesh.replication.state.entries.rows import name_in
+from crdtmesh.replication.state.shards.entry_table import EntryTable
+from crdtmesh.replication.state.shards.shard import Shard
+from crdtmesh.replication.state.shards.systems import Systems
 
 
 def load_rows(

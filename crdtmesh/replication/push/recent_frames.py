@@ -14,9 +14,9 @@ from crdtmesh.crdts.core.dots import DOT_BITS, N_MAX, Dot, ReplicaTable
 from crdtmesh.replication import messages as wire
 from crdtmesh.replication.messages import ShardEvents
 from crdtmesh.replication.options import RECENT_BYTES_MAX, RECENT_FRAMES_MAX
-from crdtmesh.replication.state.events import Event
-from crdtmesh.replication.state.shard import Shard
-from crdtmesh.replication.state.unknown_types import encoded
+from crdtmesh.replication.state.entries.events import Event
+from crdtmesh.replication.state.entries.unknown_types import encoded
+from crdtmesh.replication.state.shards.shard import Shard
 
 
 class RecentFrames:

@@ -22,8 +22,8 @@ from crdtmesh.replication.levels import MESH_SYSTEM, NON_VOTERS_KEY, VOTERS_PREF
 from crdtmesh.replication.messages import ShardEvents
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.push.outbox import coalesce
-from crdtmesh.replication.state.events import Event
-from crdtmesh.replication.state.systems import System
+from crdtmesh.replication.state.entries.events import Event
+from crdtmesh.replication.state.shards.systems import System
 from crdtmesh.replication.task_kinds import Timer, TimerKey, Timers
 
 # A batch of this size is forwarded before the interval ends.

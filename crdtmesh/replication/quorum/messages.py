@@ -41,7 +41,7 @@ from crdtmesh.replication.errors import shown
 from crdtmesh.replication.fields import CONTEXT, FLAG, Field, Fields, integer, many
 from crdtmesh.replication.messages import Form, Kind, one_shard
 from crdtmesh.replication.options import KEY_BYTES_MAX, SHARDS_MAX, SYSTEMS_KNOWN_MAX, SYSTEMS_MAX
-from crdtmesh.replication.state.events import EntryName
+from crdtmesh.replication.state.entries.events import EntryName
 
 NUMBER_MAX: Final = (1 << 60) - 1
 

@@ -12,7 +12,8 @@ tokens. A token from one disk need not include a token from another disk:
     update y at node b:  3-b.{y}    node b has not received x yet
     read at node b:      waits for both; with only the second token it would miss x
 
-A token names the events of ended runs by their shared base (`state.base_tree`), so it does not grow with restarts.
+A token names the events of ended runs by their shared base (`state.shards.base_tree`), so it does not grow with
+restarts.
 """
 
 import base64
@@ -27,9 +28,9 @@ from crdtmesh.replication.errors import TokenInvalid
 from crdtmesh.replication.kernel import Kernel
 from crdtmesh.replication.options import MESSAGE_BYTES_MAX, SHARDS_MAX
 from crdtmesh.replication.outputs import LevelTimeout
-from crdtmesh.replication.state.base_tree import ROOT
-from crdtmesh.replication.state.events import covers
-from crdtmesh.replication.state.systems import System
+from crdtmesh.replication.state.entries.events import covers
+from crdtmesh.replication.state.shards.base_tree import ROOT
+from crdtmesh.replication.state.shards.systems import System
 from crdtmesh.replication.task_kinds import FlushStep, Timer
 
 _VERSION = 1

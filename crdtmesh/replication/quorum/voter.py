@@ -26,10 +26,10 @@ from crdtmesh.replication.kernel import Kernel
 from crdtmesh.replication.levels import REMOVAL_KEY
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.quorum import messages as quorum_wire
-from crdtmesh.replication.quorum.recovery import Recovery
+from crdtmesh.replication.quorum.catch_up.recovery import Recovery
 from crdtmesh.replication.quorum.voter_handoff import VoterHandoff
 from crdtmesh.replication.quorum.voter_registrations import VoterRegistrations
-from crdtmesh.replication.state.shard import Shard
+from crdtmesh.replication.state.shards.shard import Shard
 from crdtmesh.replication.task_kinds import FlushStep
 
 # Limit on the queued requests of one peer, at about 300 bytes each. A peer sends one request per commit, or a few

@@ -19,12 +19,12 @@ from crdtmesh.replication.kernel import Kernel
 from crdtmesh.replication.levels import MAJORITY, MESH_SYSTEM
 from crdtmesh.replication.outputs import LevelTimeout, ReadAt
 from crdtmesh.replication.quorum import messages as quorum_wire
-from crdtmesh.replication.quorum.catch_up_targets import CatchUpTargets
-from crdtmesh.replication.quorum.recovery import Recovery
-from crdtmesh.replication.quorum.requests import count
+from crdtmesh.replication.quorum.catch_up.recovery import Recovery
+from crdtmesh.replication.quorum.catch_up.targets import CatchUpTargets
+from crdtmesh.replication.quorum.coordinator.requests import count
 from crdtmesh.replication.quorum.voter_lists import VoterLists, needed_of
 from crdtmesh.replication.quorum.voter_registrations import VoterRegistrations
-from crdtmesh.replication.state.systems import System
+from crdtmesh.replication.state.shards.systems import System
 from crdtmesh.replication.task_kinds import FlushStep, Timer
 
 

@@ -24,9 +24,9 @@ from crdtmesh.crdts.core.stores import dots_of
 from crdtmesh.replication.agreement.registers import current
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.levels import MESH_SYSTEM, REMOVED_FROM_KEY, voters_key
-from crdtmesh.replication.state.events import Event
-from crdtmesh.replication.state.keyspace import shard_number
-from crdtmesh.replication.state.systems import Systems
+from crdtmesh.replication.state.entries.events import Event
+from crdtmesh.replication.state.entries.keyspace import shard_number
+from crdtmesh.replication.state.shards.systems import Systems
 from crdtmesh.replication.update import Update
 from crdtmesh.replication.updates import Updates
 

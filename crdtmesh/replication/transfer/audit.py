@@ -22,9 +22,9 @@ from crdtmesh.common.entry_keys import key_text
 from crdtmesh.crdts.core.dots import ReplicaTable
 from crdtmesh.replication.fields import body_of
 from crdtmesh.replication.options import DIGEST_BYTES, PEERS_MAX, ReplicationOptions
-from crdtmesh.replication.state.events import EntryName
-from crdtmesh.replication.state.fingerprints import pack_bucket_hashes
-from crdtmesh.replication.state.shard import Shard
+from crdtmesh.replication.state.entries.events import EntryName
+from crdtmesh.replication.state.shards.fingerprints import pack_bucket_hashes
+from crdtmesh.replication.state.shards.shard import Shard
 from crdtmesh.replication.transfer import messages
 from crdtmesh.replication.transfer.sender import HASHED_PER_STEP
 

@@ -18,9 +18,9 @@ from typing import Any, NamedTuple
 
 from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.crdts.core.dots import ReplicaTable
-from crdtmesh.replication.state.events import AnyType, EntryState
-from crdtmesh.replication.state.shard import Shard
-from crdtmesh.replication.state.unknown_types import canonical
+from crdtmesh.replication.state.entries.events import AnyType, EntryState
+from crdtmesh.replication.state.entries.unknown_types import canonical
+from crdtmesh.replication.state.shards.shard import Shard
 
 
 class Compared(NamedTuple):

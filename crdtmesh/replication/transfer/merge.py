@@ -17,13 +17,13 @@ from crdtmesh.crdts.core.base import Delta
 from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.crdts.core.dots import DOT_BITS, N_MAX, Dot
 from crdtmesh.replication.pacing import RANGES_PER_ENTRY
-from crdtmesh.replication.state.entry import Entry
-from crdtmesh.replication.state.events import EntryName, EntryState, Offered
-from crdtmesh.replication.state.expiry import expiring_key, latest_ms
-from crdtmesh.replication.state.named_rows import NamedRows
-from crdtmesh.replication.state.prepared_joins import PreparedJoins
-from crdtmesh.replication.state.rows import read_row
-from crdtmesh.replication.state.shard import Change, Shard
+from crdtmesh.replication.state.entries.entry import Entry
+from crdtmesh.replication.state.entries.events import EntryName, EntryState, Offered
+from crdtmesh.replication.state.entries.named_rows import NamedRows
+from crdtmesh.replication.state.entries.rows import read_row
+from crdtmesh.replication.state.expiry.expiry import expiring_key, latest_ms
+from crdtmesh.replication.state.shards.prepared_joins import PreparedJoins
+from crdtmesh.replication.state.shards.shard import Change, Shard
 from crdtmesh.replication.transfer import lost_parts
 from crdtmesh.replication.transfer.messages import Takeover
 

@@ -21,7 +21,7 @@ from crdtmesh.replication.messages import (
     write_runs,
 )
 from crdtmesh.replication.options import BUCKETS, SHARDS_MAX
-from crdtmesh.replication.state.events import EntryState
+from crdtmesh.replication.state.entries.events import EntryState
 
 
 class Offer(NamedTuple):
@@ -63,8 +63,8 @@ class Stage(NamedTuple):
         done: the requested buckets that this chunk completes.
         grown: in the last chunk, the dots that the sender has learned of since the offer; otherwise None.
         unapplied: in the last chunk, the sender's known dots that it has not applied; otherwise None.
-        rows: entries in their disk format (`state.rows`). All of their events are in the offer's `low`. Used only for a
-            receiver that has no events.
+        rows: entries in their disk format (`state.entries.rows`). All of their events are in the offer's `low`. Used
+            only for a receiver that has no events.
     """
 
     shard: int

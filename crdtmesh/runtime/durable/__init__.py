@@ -5,26 +5,21 @@ tasks. Calls and messages share one delivery core. Jobs (`jobs`) use the same le
 poison tasks and dead letters. They have their own dispatcher and limit, because each job has an owner and occupies a
 slot of a particular host (`docs/internals/decisions/runtime/job-records.md`).
 
-    task            `ScheduledCall`, `TaskList`, and the `Source` protocol
-    scheduler       due times; routes changed entries to the other components
-    call_queue      the source of calls; `messages` has the source of messages
-    ownership       which node runs a queue; the package `liveness` says whether its owner has failed
-    own_work        what a node runs without a majority, with `shared_calls`
-    outbox_relay    moves confirmed calls out of a state; `stranded_outboxes` finds those that a crash left there
-    dispatcher      in-flight limits and the start of tasks; `parking` holds the task lists that must wait
-    load_window     limits how many actors load their state for a task at once
-    retry           the retry decision; `attempts` counts failures and isolates poison tasks
-    completions     removals in batches, reply calls, and `dead_letters`
-    call_commands   list, retry, drop and cancel, with `call_index`, `call_list` and `cancellation`
-    queue_control   pause and resume (`registry.pauses`); finds and drops waiting work by selector
+    control, listing          an operator's commands and lists
+    scheduler                 due times; routes changed entries to the other packages
+    schedules, projections    cron schedules and timers; the delivery of events
+    expiry                    the end of instances
+    delivery                  ownership of queues, in-flight limits, attempts, completions and dead letters
+    jobs, calls, messages     the three kinds of stored work
+    tasks                     what those share: `ScheduledCall`, the `Source` protocol, and the retry decision
 
 The normal life of a delayed call, which node A accepts and node B owns:
 
     A               stores the call, acknowledges it, and replicates it
     every node      puts the call into its actor's task list when the voters' clock reaches its due time
-    B ──► voters    renews its lease twice per second (`replication.quorum.lease`)
+    B ──► voters    renews its lease twice per second (`replication.quorum.lease.lease`)
     B ──► voters    once per queue: writes its name into the queue's register, then catches up
-    B ──► host      runs the turn; an opaque state records the task as applied (`turns.task_pins`)
+    B ──► host      runs the turn; an opaque state records the task as applied (`turns.deduplication.task_pins`)
     B               removes the call, batched with calls that ended within 20 ms, and replicates the removal
     other nodes     drop the call from their task lists; they have done no other work for it
 

@@ -12,9 +12,9 @@ from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import STATE_TYPE_PREFIX, ActorDefinition, Kind, StateKind
 from crdtmesh.runtime.errors import DefinitionConflict
 from crdtmesh.runtime.events import DefinitionsConflict
+from crdtmesh.runtime.kernel.kernel import Kernel
 from crdtmesh.runtime.messages import ActorOffer, HostId, Offers
 from crdtmesh.runtime.registry.instances import Instances
-from crdtmesh.runtime.registry.kernel import Kernel
 
 Conflict = tuple[ActorAddress, str]
 """An actor, and the other node whose definition of it conflicts with the local definition."""

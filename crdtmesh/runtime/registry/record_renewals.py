@@ -9,8 +9,8 @@ from typing import Final
 
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.kernel.kernel import Kernel
 from crdtmesh.runtime.registry.instances import Instances
-from crdtmesh.runtime.registry.kernel import Kernel
 
 # How long a spawn awaits the first link. Peers back off between their connection attempts.
 _DEFERRAL_NS: Final = 15_000_000_000

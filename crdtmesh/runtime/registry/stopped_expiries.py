@@ -11,7 +11,7 @@ from typing import Final
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.events import ExpiryStopped
-from crdtmesh.runtime.registry.kernel import Kernel
+from crdtmesh.runtime.kernel.kernel import Kernel
 
 SHOWN_NS: Final = 7 * 24 * 3_600 * 1_000_000_000
 """How long lost expiry times are shown. Nothing tells a mistake from a release that removes the ttl on purpose."""

@@ -2,8 +2,8 @@
 
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.definition import OPAQUE_TYPE, STATE_TYPE_PREFIX, StateKind
-from crdtmesh.runtime.registry.hosts import Hosts
-from crdtmesh.runtime.registry.remote_offers import RemoteOffers
+from crdtmesh.runtime.hosts.hosts import Hosts
+from crdtmesh.runtime.placement.remote_offers import RemoteOffers
 
 
 def declared_ttls(hosts: Hosts, remote_offers: RemoteOffers) -> dict[EntryKey, list[int]]:

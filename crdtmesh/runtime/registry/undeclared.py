@@ -3,8 +3,8 @@
 from typing import Final
 
 from crdtmesh.runtime.address import ActorAddress, declared_as
+from crdtmesh.runtime.kernel.kernel import Kernel
 from crdtmesh.runtime.registry.instances import Instances
-from crdtmesh.runtime.registry.kernel import Kernel
 
 UNKNOWN_ACTOR_NS: Final = 3_600_000_000_000
 """How long a node must have run before it dead-letters the calls of an actor that no host has declared.

@@ -1,7 +1,7 @@
 """Ends calls early, because their deadline has passed or their caller has cancelled them.
 
 A call that is still queued is removed and never runs. If a host has the call, the host is notified, but its result is
-still applied. `registry.phases` lists the outcome of a timeout in each phase.
+still applied. `records.phases` lists the outcome of a timeout in each phase.
 """
 
 from collections.abc import Callable, Iterable
@@ -9,16 +9,16 @@ from typing import Final
 
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import ErrorCode, Outcome
-from crdtmesh.runtime.registry.kernel import Kernel
-from crdtmesh.runtime.registry.phases import TurnKind, TurnPhase
-from crdtmesh.runtime.registry.records import Activation, Caller, Turn
+from crdtmesh.runtime.kernel.kernel import Kernel
+from crdtmesh.runtime.records.phases import TurnKind, TurnPhase
+from crdtmesh.runtime.records.records import Activation, Caller, Turn
 from crdtmesh.runtime.routing.lifecycle import Lifecycle
 from crdtmesh.runtime.routing.peers import PeerCalls, store_refusal_code
 from crdtmesh.runtime.routing.remote_calls import RemoteCalls
 from crdtmesh.runtime.routing.unplaced import RIGHTS_AWAITED
-from crdtmesh.runtime.turns import open_streams
 from crdtmesh.runtime.turns.dispatch import Turns
-from crdtmesh.runtime.turns.replies import Replies
+from crdtmesh.runtime.turns.mailboxes import open_streams
+from crdtmesh.runtime.turns.replies.replies import Replies
 
 # A caller's own timer starts first, so it may cancel a call this long before the node's deadline.
 _TIMEOUT_LEAD_NS: Final = 1_000_000_000

@@ -18,14 +18,14 @@ from crdtmesh.runtime.address import ActorAddress, declared_as
 from crdtmesh.runtime.definition import ActorDefinition, StateKind
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.events import MessagesDropped
+from crdtmesh.runtime.kernel.kernel import Kernel
+from crdtmesh.runtime.placement.placement import Site
+from crdtmesh.runtime.records.phases import TimedTask, TurnPhase
+from crdtmesh.runtime.records.records import Activation, Turn
 from crdtmesh.runtime.registry.instances import Instances
-from crdtmesh.runtime.registry.kernel import Kernel
-from crdtmesh.runtime.registry.phases import TimedTask, TurnPhase
-from crdtmesh.runtime.registry.placement import Site
-from crdtmesh.runtime.registry.records import Activation, Turn
 from crdtmesh.runtime.routing.peers import PeerCalls
 from crdtmesh.runtime.routing.start_lanes import NO_TARGET, Lane, Target
-from crdtmesh.runtime.turns.replies import Replies
+from crdtmesh.runtime.turns.replies.replies import Replies
 
 SORTED_PER_PASS_MAX: Final = 512
 """The most actors for which one loop iteration finds the lane. Each takes about 20 µs."""

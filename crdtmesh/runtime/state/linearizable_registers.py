@@ -19,7 +19,7 @@ from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.registers.register_lww import RegisterStore
 from crdtmesh.replication.agreement.ballots import Ballot
 from crdtmesh.replication.agreement.registers import current_state, plain
-from crdtmesh.replication.state.entry import EntryView
+from crdtmesh.replication.state.entries.entry import EntryView
 from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.opaque_state import OpaqueState
 from crdtmesh.runtime.state.state_lineage import NUMBER_BITS, Lineage

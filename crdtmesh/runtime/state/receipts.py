@@ -1,7 +1,8 @@
 """Receipts: the records by which an opaque state applies another mesh's durable call exactly once.
 
-They do for a remote call what pins do for a local one (`turns.task_pins`), but only the sender knows when a call has
-been removed. `durable.site_calls` is the side of the sending mesh, the *site*, and `turns.site_receipts` the other.
+They do for a remote call what pins do for a local one (`turns.deduplication.task_pins`), but only the sender knows when
+a call has been removed. `durable.delivery.sites.site_calls` is the side of the sending mesh, the *site*, and
+`turns.deduplication.site_receipts` the other.
 
 1. A turn stores the call's *receipt* in the value that it writes. A call whose receipt is stored is not run again.
 2. Once its own majority has stored the call's removal, the site *confirms* the receipt with a later call to the same

@@ -4,9 +4,9 @@ from collections.abc import Iterable
 from typing import Final, NamedTuple
 
 from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.runtime.registry.phases import TurnKind, TurnPhase
-from crdtmesh.runtime.registry.records import Turn
-from crdtmesh.runtime.turns.results import Cause, cause_of
+from crdtmesh.runtime.records.phases import TurnKind, TurnPhase
+from crdtmesh.runtime.records.records import Turn
+from crdtmesh.runtime.turns.writes.results import Cause, cause_of
 
 _PHASES: Final = {
     TurnPhase.QUEUED: "waiting",

@@ -11,12 +11,12 @@ from collections.abc import Callable, Iterable, Mapping
 from types import MappingProxyType
 from typing import Any, Final, NamedTuple, TypeVar
 
-from crdtmesh.sdk.actors.checks import Mismatch, is_record
-from crdtmesh.sdk.actors.evolution import EventReader
-from crdtmesh.sdk.actors.opaque import OpaqueType, StateUnreadable
-from crdtmesh.sdk.actors.type_aliases import resolved_hints
 from crdtmesh.sdk.errors import DefinitionError
 from crdtmesh.sdk.names import nearest
+from crdtmesh.sdk.stored_states.evolution import EventReader
+from crdtmesh.sdk.stored_states.opaque import OpaqueType, StateUnreadable
+from crdtmesh.sdk.values.checks import Mismatch, is_record
+from crdtmesh.sdk.values.type_aliases import resolved_hints
 from crdtmesh.wire import payloads
 from crdtmesh.wire.model_notes import apply_notes
 

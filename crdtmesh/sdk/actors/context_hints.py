@@ -6,11 +6,11 @@ import inspect
 from collections.abc import Callable
 from typing import Any, get_args, get_origin
 
-from crdtmesh.sdk.actors.context import Context
+from crdtmesh.sdk.actors.context.context import Context
 from crdtmesh.sdk.actors.method_hints import hints_of
 from crdtmesh.sdk.actors.method_signature import signature_of
-from crdtmesh.sdk.actors.object_states import holds_objects
-from crdtmesh.sdk.actors.type_hints import bare, is_typed_dict, members_of
+from crdtmesh.sdk.stored_states.object_states import holds_objects
+from crdtmesh.sdk.values.type_hints import bare, is_typed_dict, members_of
 
 
 def contradiction(method: Callable[..., Any], state: Any) -> str:

@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, Any, Concatenate, Final, NamedTuple, ParamSpec
 from crdtmesh.common.cron_times import CronInvalid, CronTimes, parse_cron
 from crdtmesh.common.durations import Duration, seconds
 from crdtmesh.common.rates import parse_rate
-from crdtmesh.sdk.actors.evolution import earlier_names
 from crdtmesh.sdk.actors.retry import Retry
 from crdtmesh.sdk.errors import DefinitionError
+from crdtmesh.sdk.stored_states.evolution import earlier_names
 from crdtmesh.wire.tags import LIMIT_MAX
 
 if TYPE_CHECKING:

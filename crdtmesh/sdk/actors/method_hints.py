@@ -12,8 +12,8 @@ from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any
 
-from crdtmesh.sdk.actors.context import Context
-from crdtmesh.sdk.actors.type_aliases import resolved_hints
+from crdtmesh.sdk.actors.context.context import Context
+from crdtmesh.sdk.values.type_aliases import resolved_hints
 
 
 def hints_of(method: Callable[..., Any], *, include_extras: bool = False) -> dict[str, Any]:

@@ -8,15 +8,15 @@ from collections.abc import Callable
 from typing import Any, Protocol
 
 from crdtmesh.common.durations import Duration
-from crdtmesh.sdk.actors.called_action import action_of
-from crdtmesh.sdk.actors.checks import check_for
+from crdtmesh.sdk.actors.calls.called_action import action_of
+from crdtmesh.sdk.actors.calls.proxy import ActorProxy, Invoker
 from crdtmesh.sdk.actors.decorators import declarations_of, marks_of
 from crdtmesh.sdk.actors.method_hints import hints_of
 from crdtmesh.sdk.actors.method_signature import signature_of
-from crdtmesh.sdk.actors.proxy import ActorProxy, Invoker
 from crdtmesh.sdk.errors import DefinitionError
 from crdtmesh.sdk.names import nearest
 from crdtmesh.sdk.transport.refs import ActorRef
+from crdtmesh.sdk.values.checks import check_for
 
 
 def proxy_of(client: Invoker, system: Any, name: str, parent: str, timeout: Duration | None) -> Any:

@@ -12,7 +12,7 @@ from types import TracebackType
 from typing import Any, Self, TypeVar, overload
 
 from crdtmesh.common.durations import Duration
-from crdtmesh.sdk.actors.proxy import ActorProxy
+from crdtmesh.sdk.actors.calls.proxy import ActorProxy
 from crdtmesh.sdk.actors.typed_proxy import proxy_of
 from crdtmesh.sdk.client.finalization import assignable_property
 from crdtmesh.sdk.client.methods import ClientMethods

@@ -16,10 +16,10 @@ from crdtmesh.common.dropped_fields import field_steps
 from crdtmesh.common.state_formats import formats_differ, parse_format
 from crdtmesh.sdk.client.actor_lists import list_request
 from crdtmesh.sdk.client.client import Client
-from crdtmesh.sdk.entries.declared_actors import declared_actor, type_url_of
 from crdtmesh.sdk.entries.read_values import decoded_state
 from crdtmesh.sdk.errors import CallError, Forbidden, HandlerError, InvalidOperation, InvalidRequest
 from crdtmesh.sdk.names import nearest
+from crdtmesh.sdk.sql.declared_actors import declared_actor, type_url_of
 from crdtmesh.sdk.state import StateEntry
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 

@@ -1,4 +1,4 @@
-"""Lets `client.send` and `client.submit` take the action itself, as `actors.typed_calls` does for a turn."""
+"""Lets `client.send` and `client.submit` take the action itself, as `actors.calls.typed_calls` does for a turn."""
 
 from __future__ import annotations
 
@@ -7,11 +7,19 @@ from collections.abc import Callable, Coroutine
 from typing import Any, Concatenate, Protocol, TypeVar, Unpack, cast, overload
 
 from crdtmesh.common.durations import Duration
-from crdtmesh.sdk.actors.action_targets import take_call
-from crdtmesh.sdk.actors.call_signatures import Argument, Arguments, JobOptions, OneWayOptions, P, Result, TargetOptions
-from crdtmesh.sdk.actors.context import AnswerT
+from crdtmesh.sdk.actors.calls.action_targets import take_call
+from crdtmesh.sdk.actors.calls.call_signatures import (
+    Argument,
+    Arguments,
+    JobOptions,
+    OneWayOptions,
+    P,
+    Result,
+    TargetOptions,
+)
+from crdtmesh.sdk.actors.calls.typed_calls import starts_with_action
+from crdtmesh.sdk.actors.context.context import AnswerT
 from crdtmesh.sdk.actors.typed_actions import Callee
-from crdtmesh.sdk.actors.typed_calls import starts_with_action
 from crdtmesh.sdk.actors.typed_proxy import result_type_of
 from crdtmesh.sdk.client.jobs import Job
 from crdtmesh.sdk.modes import Awaited, Blocking, OfBoth, method

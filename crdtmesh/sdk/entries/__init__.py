@@ -1,1 +1,4 @@
-"""Client-side support for entries of replicated state: values, swaps, sessions, histories, changes and SQL tables."""
+"""Client-side support for entries of replicated state: values, swaps, sessions, histories and changes.
+
+The classes of `ctx.state` are in `live`.
+"""

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from crdtmesh.sdk.actors import context
-from crdtmesh.sdk.actors.type_variables import StateT
+from crdtmesh.sdk.actors.context import context
+from crdtmesh.sdk.values.type_variables import StateT
 
 if TYPE_CHECKING:  # declaring actors must not load gRPC
     from crdtmesh.sdk.client.client import Client

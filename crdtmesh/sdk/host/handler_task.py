@@ -17,10 +17,10 @@ from collections import deque
 from collections.abc import AsyncGenerator, Generator
 from typing import Any, Final, cast
 
-from crdtmesh.sdk.actors.context import Context
-from crdtmesh.sdk.actors.responses import put
-from crdtmesh.sdk.actors.results import encode_result
-from crdtmesh.sdk.actors.status_error import StatusError
+from crdtmesh.sdk.actors.calls.results import encode_result
+from crdtmesh.sdk.actors.context.context import Context
+from crdtmesh.sdk.actors.context.responses import put
+from crdtmesh.sdk.actors.context.status_error import StatusError
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2 as pb
 
 ANSWERS_MAX: Final = 32

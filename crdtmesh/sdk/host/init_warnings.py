@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from crdtmesh.common.call_metadata import init_action_in
-from crdtmesh.sdk.actors.advice import warn_once
 from crdtmesh.sdk.actors.system import ActorSpec, System
+from crdtmesh.sdk.values.advice import warn_once
 
 
 def warn_of_implicit_init(system: System) -> None:

@@ -22,7 +22,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, TypeAlias
 
 from crdtmesh.observability import logs
-from crdtmesh.sdk.host.reporting_host import ReportingHost, forget_bytecode
+from crdtmesh.sdk.host.process.reporting_host import ReportingHost, forget_bytecode
 
 log = logging.getLogger("crdtmesh.sdk.host")
 

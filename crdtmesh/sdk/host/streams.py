@@ -22,9 +22,9 @@ from typing import Any, Final
 
 from crdtmesh.common.call_metadata import STREAM_LOST, STREAM_METADATA
 from crdtmesh.sdk.actors.binding import BindingError
-from crdtmesh.sdk.actors.context import Context
-from crdtmesh.sdk.actors.responses import put
-from crdtmesh.sdk.host.actor_records import Route
+from crdtmesh.sdk.actors.context.context import Context
+from crdtmesh.sdk.actors.context.responses import put
+from crdtmesh.sdk.host.copies.actor_records import Route
 from crdtmesh.sdk.host.handler_task import HandlerTask
 from crdtmesh.sdk.host.requests import WANTED, Requests, outputs_of
 from crdtmesh.sdk.host.threads import CallThreads

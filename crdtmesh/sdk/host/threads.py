@@ -14,7 +14,7 @@ from collections.abc import AsyncGenerator, Callable, Generator
 from functools import partial
 from typing import Any, Final, TypeAlias
 
-from crdtmesh.sdk.actors.context import Context
+from crdtmesh.sdk.actors.context.context import Context
 from crdtmesh.sdk.actors.specs import ActorSpec
 from crdtmesh.sdk.host.job_turns import outcome_of, run_caught
 from crdtmesh.sdk.host.thread_pool import ThreadPool, Worker

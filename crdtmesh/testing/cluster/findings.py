@@ -9,9 +9,9 @@ from typing import Final
 from crdtmesh.common.call_metadata import JOB_METADATA
 from crdtmesh.common.levels import OPERATION_METADATA, ROUTE_ID_PREFIX
 from crdtmesh.crdts.errors import InsufficientRights
-from crdtmesh.replication.state.operation_ids import IdSource
+from crdtmesh.replication.state.entries.operation_ids import IdSource
 from crdtmesh.runtime.origins import ROUTE_ID_PREFIXES
-from crdtmesh.sdk.actors.status_error import StatusError
+from crdtmesh.sdk.actors.context.status_error import StatusError
 from crdtmesh.sdk.errors import CallError, HandlerError
 from crdtmesh.sdk.host.turn_logs import RunningCall
 from crdtmesh.testing.cluster.errors import Killed, traceback_text

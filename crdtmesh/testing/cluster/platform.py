@@ -9,7 +9,7 @@ from typing import Any, Final, cast
 
 import gossip
 from crdtmesh.config.settings import NodeConfig
-from crdtmesh.edge.grpc_api.server import GrpcServer
+from crdtmesh.edge.grpc_api.server.server import GrpcServer
 from crdtmesh.edge.http_api.server import HttpServer
 from crdtmesh.node.data.storage import NodeStorage
 from crdtmesh.node.machine import Platform

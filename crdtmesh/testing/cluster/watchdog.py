@@ -9,7 +9,7 @@ import threading
 from collections.abc import Iterator
 from typing import Final, Protocol
 
-from crdtmesh.sdk.host.blocking import is_in_debugger
+from crdtmesh.sdk.host.process.blocking import is_in_debugger
 from crdtmesh.sdk.transport.in_process import running
 from crdtmesh.testing.cluster.errors import location, stack_of
 from crdtmesh.testing.cluster.world.scheduler import Scheduler

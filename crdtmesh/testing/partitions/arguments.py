@@ -16,8 +16,8 @@ from google.protobuf import message_factory
 from google.protobuf.descriptor import FieldDescriptor
 from hypothesis import strategies as st
 
-from crdtmesh.sdk.actors.type_aliases import is_alias
-from crdtmesh.sdk.actors.type_hints import (
+from crdtmesh.sdk.values.type_aliases import is_alias
+from crdtmesh.sdk.values.type_hints import (
     bound_field_types,
     class_of,
     has_fields,

@@ -13,7 +13,7 @@ import hypothesis
 from hypothesis import strategies as st
 from hypothesis.errors import NoSuchExample, Unsatisfiable
 
-from crdtmesh.sdk.actors.checks import Mismatch, check_for
+from crdtmesh.sdk.values.checks import Mismatch, check_for
 from crdtmesh.testing.checks import search_settings
 
 _BOUNDS: Final = ("ge", "gt", "le", "lt")

@@ -7,10 +7,10 @@ from typing import Any, Final, NamedTuple
 
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.crdts import ReplicaTable
-from crdtmesh.sdk.actors.opaque import OpaqueType
 from crdtmesh.sdk.actors.system import System
 from crdtmesh.sdk.errors import error_for
 from crdtmesh.sdk.host import likeness
+from crdtmesh.sdk.stored_states.opaque import OpaqueType
 from crdtmesh.sdk.transport.refs import ActorRef
 from crdtmesh.testing.actor_states import ReplicatedStates
 from crdtmesh.testing.actors import ActorTestKit, Asked

@@ -8,12 +8,12 @@ from typing import Any, Final, Generic, Self, TypeVar
 
 from crdtmesh.common.durations import Duration, seconds
 from crdtmesh.crdts import ReplicaTable
-from crdtmesh.sdk.actors.opaque import OpaqueType
 from crdtmesh.sdk.actors.specs import ActorSpec
 from crdtmesh.sdk.actors.system import System
 from crdtmesh.sdk.actors.typed_proxy import DeclaredProxy
 from crdtmesh.sdk.host.lifespan import lifespan_of
 from crdtmesh.sdk.names import nearest
+from crdtmesh.sdk.stored_states.opaque import OpaqueType
 from crdtmesh.sdk.transport.refs import ActorRef
 from crdtmesh.testing.actor_states import ReplicatedStates
 from crdtmesh.testing.actors import Asked

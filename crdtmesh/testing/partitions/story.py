@@ -13,11 +13,11 @@ from typing import Any, NamedTuple
 from google.protobuf import text_format
 from google.protobuf.message import Message
 
-from crdtmesh.sdk.actors.checks import Mismatch
 from crdtmesh.sdk.actors.specs import ActionSpec
-from crdtmesh.sdk.actors.type_hints import init_aliases, pydantic_fields
 from crdtmesh.sdk.errors import CallError, HandlerError
 from crdtmesh.sdk.host.turn_logs import collected_failures
+from crdtmesh.sdk.values.checks import Mismatch
+from crdtmesh.sdk.values.type_hints import init_aliases, pydantic_fields
 from crdtmesh.testing.actors import Asked
 from crdtmesh.testing.partitions.replica import NestedWrite
 from crdtmesh.testing.partitions.replicas import START, Replicas, nested_writes_at

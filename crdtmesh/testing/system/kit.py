@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 from typing import Final
 
 from crdtmesh.common.durations import Duration, seconds
-from crdtmesh.edge.grpc_api.host_stream import HostStream
+from crdtmesh.edge.grpc_api.hosts.host_stream import HostStream
 from crdtmesh.sdk.actors.system import System
 from crdtmesh.sdk.client.client import Client
 from crdtmesh.sdk.client.kept_calls import KeptCall, dead_and_next_calls

@@ -15,14 +15,14 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
-from crdtmesh.edge.grpc_api.host_stream import HostStream
+from crdtmesh.edge.grpc_api.hosts.host_stream import HostStream
 from crdtmesh.runtime.messages import TurnColumns
 from crdtmesh.runtime.origins import QUEUED, origin_of
 from crdtmesh.sdk.actors.applies import Journal
-from crdtmesh.sdk.actors.context import Context
-from crdtmesh.sdk.actors.opaque import OpaqueType
-from crdtmesh.sdk.actors.passed_metadata import CLIENT_CALLS, ClientCalls
+from crdtmesh.sdk.actors.context.context import Context
+from crdtmesh.sdk.actors.context.passed_metadata import CLIENT_CALLS, ClientCalls
 from crdtmesh.sdk.actors.system import ActorSpec, System
+from crdtmesh.sdk.stored_states.opaque import OpaqueType
 
 _TWICE: Final = "crdtmesh.test-twice"
 

@@ -12,7 +12,7 @@ from google.protobuf.any_pb2 import Any as AnyMessage
 
 from crdtmesh.edge.contracts.web_protocols import timeout_ms
 from crdtmesh.sdk import Context, StatusError, System, action
-from crdtmesh.sdk.actors.status_error import STATUS_NUMBERS
+from crdtmesh.sdk.actors.context.status_error import STATUS_NUMBERS
 from tests.conformance.messages import load
 
 system = System("conformance")

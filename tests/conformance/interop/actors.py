@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from crdtmesh.sdk import Context, StatusError, System, action
-from crdtmesh.sdk.actors.status_error import STATUS_NUMBERS
+from crdtmesh.sdk.actors.context.status_error import STATUS_NUMBERS
 from tests.conformance.messages import load
 
 PROTOS: Final = Path(__file__).parent

@@ -4,7 +4,7 @@ from crdtmesh.common.entry_keys import IGNORED_FIELDS_PREFIX, MESH_SYSTEM
 from crdtmesh.crdts import Operation
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.announcements import announcement, entry_key
-from crdtmesh.runtime.turns import site_receipts
+from crdtmesh.runtime.turns.deduplication import site_receipts
 from crdtmesh.sdk import System
 from crdtmesh.sdk.client.releases import release_pages
 from crdtmesh.sdk.errors import CallError, error_for

@@ -17,13 +17,13 @@ from typing import Final, NamedTuple
 from crdtmesh.replication.agreement.ballots import NO_BALLOT, Ballot
 from crdtmesh.replication.levels import MAJORITY
 from crdtmesh.replication.outputs import Committed, ReadAt, TicketEvent
-from crdtmesh.replication.quorum.lease import LeaseState
+from crdtmesh.replication.quorum.lease.lease import LeaseState
 from crdtmesh.runtime.durable.jobs import records
 from crdtmesh.runtime.durable.jobs.failover import Failover
 from crdtmesh.runtime.durable.jobs.records import FAILOVER, Job, Run
 from crdtmesh.runtime.durable.jobs.store import JobStore, Record
+from crdtmesh.runtime.kernel.kernel import Kernel
 from crdtmesh.runtime.messages import CallFailure
-from crdtmesh.runtime.registry.kernel import Kernel
 
 ROUND_TIMEOUT_NS: Final = 5_000_000_000
 

@@ -11,9 +11,9 @@ from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import MESH_SYSTEM
 from crdtmesh.runtime.durable.jobs.records import Job
 from crdtmesh.runtime.durable.jobs.store import JobStore
+from crdtmesh.runtime.kernel.kernel import Kernel
 from crdtmesh.runtime.liveness.liveness import Liveness
 from crdtmesh.runtime.registry.instances import Instances
-from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.routing.peers import PeerCalls
 
 MISSING_NS: Final = 5_000_000_000

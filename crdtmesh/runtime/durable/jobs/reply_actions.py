@@ -25,17 +25,17 @@ from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.state.durable_calls import CALL_TYPE, JOB_PREFIX
+from crdtmesh.replication.state.entries.durable_calls import CALL_TYPE, JOB_PREFIX
 from crdtmesh.replication.update import Part
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import MESH_SYSTEM
+from crdtmesh.runtime.durable.calls.scheduled_calls import ScheduledCalls
 from crdtmesh.runtime.durable.jobs.records import Ending, Job
-from crdtmesh.runtime.durable.retry import reason_of
-from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
-from crdtmesh.runtime.durable.task import FORCED_NOTE, ScheduledCall
+from crdtmesh.runtime.durable.tasks.retry import reason_of
+from crdtmesh.runtime.durable.tasks.task import FORCED_NOTE, ScheduledCall
+from crdtmesh.runtime.kernel.kernel import Kernel
 from crdtmesh.runtime.messages import NO_PAYLOAD, CallFailure
 from crdtmesh.runtime.refusals import for_caller
-from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.state.ancestry import Parent, ancestry_in
 from crdtmesh.runtime.state.durable_calls import NO_DELAY_MARK, DurableCall, stored_call
 

@@ -13,13 +13,13 @@ from crdtmesh.runtime.definition import JOB_CONCURRENCY_DEFAULT, StateKind
 from crdtmesh.runtime.durable.jobs.initialization import pending_init
 from crdtmesh.runtime.durable.jobs.records import Job, Kind
 from crdtmesh.runtime.durable.jobs.store import JobStore
-from crdtmesh.runtime.durable.retry import UNREADABLE_PREFIX, UPGRADE_MS_MAX
+from crdtmesh.runtime.durable.tasks.retry import UNREADABLE_PREFIX, UPGRADE_MS_MAX
 from crdtmesh.runtime.errors import ErrorCode, Outcome
+from crdtmesh.runtime.kernel.kernel import Kernel
 from crdtmesh.runtime.liveness.liveness import Liveness
 from crdtmesh.runtime.messages import CallFailure, HostId
+from crdtmesh.runtime.records.records import Host
 from crdtmesh.runtime.registry.instances import Instances
-from crdtmesh.runtime.registry.kernel import Kernel
-from crdtmesh.runtime.registry.records import Host
 from crdtmesh.runtime.registry.undeclared import UNKNOWN_ACTOR_NS
 from crdtmesh.runtime.routing.peers import PeerCalls
 from crdtmesh.runtime.routing.router import Router

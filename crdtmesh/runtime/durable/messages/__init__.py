@@ -4,5 +4,5 @@ Each consumer group has its own copy of a message, which is written once and the
 new messages, unless its subscriber has been gone for an hour.
 
 Read `source` first. `backlog` tracks one group's messages, `limits` bounds them, and `order` holds back a message whose
-predecessor may be missing. `index` serves operators. `messaging.message_blocks` has the stored format.
+predecessor may be missing. `index` serves operators. `topics.message_blocks` has the stored format.
 """

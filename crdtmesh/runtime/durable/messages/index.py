@@ -12,8 +12,8 @@ from typing import NamedTuple
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import declared_as
 from crdtmesh.runtime.durable.messages.backlog import Backlog
-from crdtmesh.runtime.durable.task import hashed_id
-from crdtmesh.runtime.messaging.message_blocks import Group, began_at, head_of, message_key, time_ms
+from crdtmesh.runtime.durable.tasks.task import hashed_id
+from crdtmesh.runtime.topics.message_blocks import Group, began_at, head_of, message_key, time_ms
 
 
 class Total(NamedTuple):

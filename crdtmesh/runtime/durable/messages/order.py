@@ -18,8 +18,8 @@ from typing import Final
 
 from crdtmesh.crdts.core.dots import DOT_BITS, Dot
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.runtime.registry.kernel import Kernel
-from crdtmesh.runtime.registry.remote_offers import RemoteOffers
+from crdtmesh.runtime.kernel.kernel import Kernel
+from crdtmesh.runtime.placement.remote_offers import RemoteOffers
 
 GAP_RECHECK_NS: Final = 100_000_000
 """How often a message that waits for a possibly missing predecessor is checked again."""

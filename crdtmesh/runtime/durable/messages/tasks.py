@@ -2,9 +2,9 @@
 
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.runtime.durable.task import ScheduledCall
-from crdtmesh.runtime.messaging.message_blocks import Group, message_in, message_key
+from crdtmesh.runtime.durable.tasks.task import ScheduledCall
 from crdtmesh.runtime.state.durable_calls import ANSWERS, CallDetails, CallKind
+from crdtmesh.runtime.topics.message_blocks import Group, message_in, message_key
 
 
 def task_of(group: Group, block: EntryKey, element: bytes) -> ScheduledCall | None:

@@ -24,8 +24,8 @@ from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.errors import CodecError
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
-from crdtmesh.replication.state.entry import EntryView
-from crdtmesh.replication.state.operation_ids import SEPARATOR
+from crdtmesh.replication.state.entries.entry import EntryView
+from crdtmesh.replication.state.entries.operation_ids import SEPARATOR
 from crdtmesh.replication.update import Part
 from crdtmesh.runtime.state.history.events import Event, columns_of, event_of
 from crdtmesh.runtime.state.history.tail import PART, Tail

@@ -22,7 +22,7 @@ from crdtmesh.crdts.errors import CodecError
 from crdtmesh.replication.agreement.registers import REGISTER_TYPE, decoded
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
-from crdtmesh.replication.state.operation_ids import SEPARATOR
+from crdtmesh.replication.state.entries.operation_ids import SEPARATOR
 from crdtmesh.replication.update import Part
 
 ROWS_MARK: Final = f"{SEPARATOR}rows{SEPARATOR}"

@@ -1,4 +1,4 @@
-"""`crdtmesh new` derives valid names and overwrites nothing. `tests/e2e/test_installing.py` runs a project."""
+"""`crdtmesh new` derives valid names and overwrites nothing. `e2e/deployment/test_installing.py` runs a project."""
 
 import json
 import tomllib

@@ -12,7 +12,7 @@ import pytest
 from crdtmesh.cli.state import sql
 from crdtmesh.cli.support.tables import table_lines
 from crdtmesh.common.entry_keys import entry_key
-from crdtmesh.sdk.entries.tables import Tables
+from crdtmesh.sdk.sql.tables import Tables
 
 
 @pytest.fixture

@@ -26,8 +26,8 @@ from crdtmesh.crdts.core.stores import KeyedDots
 from crdtmesh.crdts.core.values import encode
 from crdtmesh.crdts.json import json_codec, json_tree
 from crdtmesh.crdts.maps import map_or, map_uw
-from crdtmesh.replication.state.events import EntryName
-from crdtmesh.replication.state.shard import Shard
+from crdtmesh.replication.state.entries.events import EntryName
+from crdtmesh.replication.state.shards.shard import Shard
 
 
 def counted(monkeypatch: pytest.MonkeyPatch, module: Any, name: str) -> list[str]:

@@ -17,8 +17,8 @@ from crdtmesh.runtime.errors import SpawnRefused
 from crdtmesh.runtime.routing.peer_requests import SILENT_MS
 from crdtmesh.wire.gen.spawn.actors import actor_pb2, protocol_pb2
 from tests.unit.crdtmesh.runtime.durable.messages.test_consumer_groups import consume, send
+from tests.unit.crdtmesh.runtime.durable.messages.test_durable_messages import SHOP, listening
 from tests.unit.crdtmesh.runtime.durable.messages.test_publishing import pair
-from tests.unit.crdtmesh.runtime.durable.test_durable_messages import SHOP, listening
 from tests.unit.crdtmesh.runtime.mesh import CALLER, SYSTEM, Node, definition, run
 
 

@@ -20,7 +20,7 @@ from crdtmesh.runtime.definition import ActorDefinition
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallFailure, TurnColumns
 from crdtmesh.runtime.options import RuntimeOptions
-from crdtmesh.runtime.registry.placement import Placement
+from crdtmesh.runtime.placement.placement import Placement
 from crdtmesh.runtime.runtime import Runtime
 from tests.unit.crdtmesh.replication.mesh import after_load
 

@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 import pytest
 
 from crdtmesh.crdts.core.operations import Operation
-from crdtmesh.edge.grpc_api.subscription import Subscription
+from crdtmesh.edge.grpc_api.actors.subscription import Subscription
 from crdtmesh.engine.engine import Engine
 from crdtmesh.engine.ports import CommitLost
 from crdtmesh.engine.watch_streams import WatchEnded, WatchStream
@@ -30,10 +30,10 @@ from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import ActorDefinition
 from crdtmesh.runtime.errors import ShuttingDown
 from crdtmesh.runtime.messages import STATE_CHANGED, ChannelMessage, ReplyColumns, TurnColumns, TurnEffects
-from crdtmesh.runtime.messaging.subscribers import Topic
 from crdtmesh.runtime.options import RuntimeOptions
-from crdtmesh.runtime.registry.placement import Placement
+from crdtmesh.runtime.placement.placement import Placement
 from crdtmesh.runtime.runtime import Runtime
+from crdtmesh.runtime.topics.subscribers import Topic
 from crdtmesh.runtime.workflow import Route, RouteKind, Workflow
 from tests.unit.crdtmesh.replication.mesh import after_load
 from tests.waits import HANG_S

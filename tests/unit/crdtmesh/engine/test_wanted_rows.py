@@ -8,10 +8,10 @@ from crdtmesh.engine.engine import Engine
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
-from crdtmesh.replication.state.named_rows import RowBatch
+from crdtmesh.replication.state.entries.named_rows import RowBatch
 from crdtmesh.replication.watch.subscription import Selection
 from crdtmesh.runtime.options import RuntimeOptions
-from crdtmesh.runtime.registry.placement import Placement
+from crdtmesh.runtime.placement.placement import Placement
 from crdtmesh.runtime.runtime import Runtime
 from tests.unit.crdtmesh.replication.mesh import after_load
 

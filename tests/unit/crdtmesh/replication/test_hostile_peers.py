@@ -16,7 +16,7 @@ from crdtmesh.replication.options import (
 )
 from crdtmesh.replication.outputs import ReplicaIdNeeded, SendTo
 from crdtmesh.replication.push.fragments import WHOLE as WHOLE_MESSAGE
-from crdtmesh.replication.state.events import EntryName, Event, KeyDelta
+from crdtmesh.replication.state.entries.events import EntryName, Event, KeyDelta
 from tests.unit.crdtmesh.replication.mesh import (
     PRICE,
     STOCK,

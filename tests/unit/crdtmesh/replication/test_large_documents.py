@@ -22,7 +22,7 @@ from crdtmesh.replication.options import (
     ReplicationOptions,
 )
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.state.events import EntryName
+from crdtmesh.replication.state.entries.events import EntryName
 from tests.unit.crdtmesh.replication.mesh import Mesh
 
 KEY = EntryKey("shop", "letter", "YDocument")

@@ -17,7 +17,7 @@ from crdtmesh.replication.offload import OffloadedWork
 from crdtmesh.replication.offloaded_messages import OffloadedMessage
 from crdtmesh.replication.options import OFFLOAD_BYTES_MIN, ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.state.shard import Shard
+from crdtmesh.replication.state.shards.shard import Shard
 from tests.unit.crdtmesh.replication.mesh import LIST, STOCK, Mesh, add, increment, remove
 
 DOCUMENT = EntryKey("shop", "letter", "JsonDocument")

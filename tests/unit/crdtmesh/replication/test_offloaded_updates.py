@@ -12,8 +12,8 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import InvalidOperation
 from crdtmesh.replication.options import OFFLOAD_BYTES_MIN, SYSTEMS_MAX, ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.state.operation_sizes import size_of
-from crdtmesh.replication.state.shard import Shard
+from crdtmesh.replication.state.entries.operation_sizes import size_of
+from crdtmesh.replication.state.shards.shard import Shard
 from crdtmesh.replication.update import Update
 from tests.unit.crdtmesh.replication.mesh import LIST, STOCK, Mesh, add, increment
 

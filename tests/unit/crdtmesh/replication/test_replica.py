@@ -11,7 +11,7 @@ from crdtmesh.persistence.errors import CorruptRecord
 from crdtmesh.replication.errors import LimitExceeded, SnapshotInUse, StorageFailed
 from crdtmesh.replication.options import KEY_BYTES_MAX, ReplicationOptions
 from crdtmesh.replication.outputs import Changed, EntryKey, Persist, ReadOnly
-from crdtmesh.replication.state.untouched_entries import UNTOUCHED_MAX
+from crdtmesh.replication.state.shards.untouched_entries import UNTOUCHED_MAX
 from crdtmesh.replication.update import Update
 from tests.unit.crdtmesh.replication.mesh import LIST, PRICE, STOCK, Mesh, add, increment, remove
 

@@ -6,7 +6,7 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.outputs import Changed, ChangesDelayed
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.durable import scheduler
-from crdtmesh.runtime.durable.call_index import id_of
+from crdtmesh.runtime.durable.delivery.call_index import id_of
 from crdtmesh.runtime.durable.jobs import records
 from crdtmesh.runtime.state.durable_calls import CallDetails, DurableCall, stored_call
 from tests.unit.crdtmesh.runtime.cluster import TILL_KEY, Cluster

@@ -12,7 +12,7 @@ from crdtmesh.runtime.definition import MESH_SYSTEM
 from crdtmesh.runtime.durable.jobs import records
 from crdtmesh.runtime.registry import instances
 from crdtmesh.runtime.state.history import offsets
-from crdtmesh.runtime.turns import piped_results
+from crdtmesh.runtime.turns.deduplication import piped_results
 from tests.unit.crdtmesh.runtime.durable.jobs.cluster import Cluster
 from tests.unit.crdtmesh.runtime.mesh import Node
 

@@ -8,8 +8,8 @@ from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import ErrorCode, Outcome, RegistrationRefused, SubscriptionRefused
 from crdtmesh.runtime.events import OffersChanged
 from crdtmesh.runtime.messages import STATE_CHANGED, STATE_UNCHANGED, CallerId, TurnEffects
-from crdtmesh.runtime.messaging.subscribers import SUBSCRIBERS_MAX, Topic
 from crdtmesh.runtime.routing.peer_requests import RequestKind
+from crdtmesh.runtime.topics.subscribers import SUBSCRIBERS_MAX, Topic
 from crdtmesh.runtime.workflow import Broadcast, Workflow
 from tests.unit.crdtmesh.runtime.mesh import (
     CALLER,

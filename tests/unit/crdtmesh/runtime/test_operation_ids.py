@@ -7,7 +7,7 @@ from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.common.nested_calls import NESTED_METADATA, REPLAYED, NestedCall
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.levels import LOCAL
-from crdtmesh.replication.state.operation_ids import (
+from crdtmesh.replication.state.entries.operation_ids import (
     ANSWER_BYTES_MAX,
     OPERATION_ID_MS,
     OPERATION_IDS_PER_KEY_MAX,
@@ -22,6 +22,15 @@ from crdtmesh.runtime.messages import CallExtra, TurnEffects
 from crdtmesh.runtime.state.opaque_state import OpaqueState
 from crdtmesh.runtime.workflow import RouteKind
 from tests.unit.crdtmesh.runtime.durable.jobs.test_jobs import finish, submit
+from tests.unit.crdtmesh.runtime.effects.test_workflow_runner import (
+    ACTORS,
+    NEXT,
+    answer,
+    effect,
+    one,
+    route,
+    workflow,
+)
 from tests.unit.crdtmesh.runtime.mesh import (
     ECHO,
     STOCK,
@@ -31,15 +40,6 @@ from tests.unit.crdtmesh.runtime.mesh import (
     Node,
     definition,
     link,
-)
-from tests.unit.crdtmesh.runtime.messaging.test_workflow_runner import (
-    ACTORS,
-    NEXT,
-    answer,
-    effect,
-    one,
-    route,
-    workflow,
 )
 
 TILL = ActorAddress(SYSTEM, "till")

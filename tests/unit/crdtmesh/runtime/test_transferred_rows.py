@@ -12,16 +12,16 @@ from crdtmesh.crdts.core.base import WHOLE
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.event_writer import ANNOUNCED_PER_STEP
 from crdtmesh.replication.outputs import ROW_VERSION, EntryKey
-from crdtmesh.replication.state.packed_entry import PackedEntry
-from crdtmesh.replication.state.stability import prefixes
+from crdtmesh.replication.state.entries.packed_entry import PackedEntry
+from crdtmesh.replication.state.shards.stability import prefixes
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import OPAQUE_TYPE
 from crdtmesh.runtime.registry.instances import _key as record_key
 from crdtmesh.runtime.registry.instances import registration_key
 from crdtmesh.runtime.state.linearizable_registers import current
-from tests.unit.crdtmesh.runtime.durable import test_instance_expiry as carts
-from tests.unit.crdtmesh.runtime.durable import test_projection_changes as projections
+from tests.unit.crdtmesh.runtime.durable.expiry import test_instance_expiry as carts
 from tests.unit.crdtmesh.runtime.durable.helpers import restart
+from tests.unit.crdtmesh.runtime.durable.projections import test_changes as projections
 from tests.unit.crdtmesh.runtime.mesh import SYSTEM, Node, deliver, link
 from tests.unit.crdtmesh.runtime.state.test_linearizable_registers import SEAT
 

@@ -5,15 +5,15 @@ import json
 import sqlite3
 from dataclasses import asdict, is_dataclass
 
-from crdtmesh.edge.grpc_api.host_stream import HostStream
+from crdtmesh.edge.grpc_api.hosts.host_stream import HostStream
 from crdtmesh.mirror.mirror import Mirror
 from crdtmesh.sdk import Context, System, action
-from crdtmesh.sdk.actors.release_check import ReleaseCheck
+from crdtmesh.sdk.actors.schemas.release_check import ReleaseCheck
 from crdtmesh.sdk.client.migration import Migration
 from crdtmesh.sdk.client.releases import release_pages
-from crdtmesh.sdk.entries.tables import Tables
 from crdtmesh.sdk.host.calls import HostCalls
 from crdtmesh.sdk.host.host_session import registration
+from crdtmesh.sdk.sql.tables import Tables
 from crdtmesh.sdk.transport import in_process
 from crdtmesh.testing.system import kit
 from crdtmesh.testing.system.node import Clock, MemoryNode

@@ -1,7 +1,7 @@
 """Runs handlers on a stored opaque state, as a newly started host does."""
 
-from crdtmesh.sdk.actors.opaque import OpaqueType
-from crdtmesh.sdk.host.opaque_copy import OpaqueCopy
+from crdtmesh.sdk.host.copies.opaque_copy import OpaqueCopy
+from crdtmesh.sdk.stored_states.opaque import OpaqueType
 from crdtmesh.wire.gen.spawn.actors import actor_pb2
 
 

@@ -10,8 +10,8 @@ from google.protobuf.descriptor_pb2 import FileDescriptorProto
 
 from crdtmesh.crdts import Operation
 from crdtmesh.sdk import Context, HandlerError, InvalidRequest, LWWMap, System, action, applies, evolves
-from crdtmesh.sdk.actors.stored_fields import filter_message
 from crdtmesh.sdk.client.migration import MigrationRefused
+from crdtmesh.sdk.stored_states.stored_fields import filter_message
 from crdtmesh.wire.payloads import UnreadableAnswer
 from tests.unit.crdtmesh.sdk.deployments import deployment, release
 

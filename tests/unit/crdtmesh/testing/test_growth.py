@@ -11,12 +11,13 @@ import pytest
 from crdtmesh.common.call_metadata import REBUILD_ACTION
 from crdtmesh.crdts.yjs.library.sequence import Sequence
 from crdtmesh.replication import offloaded_updates
-from crdtmesh.replication.state.entry_table import EntryTable
-from crdtmesh.runtime.durable import call_index, call_list
-from crdtmesh.runtime.durable.call_list import Selection
+from crdtmesh.replication.state.shards.entry_table import EntryTable
+from crdtmesh.runtime.durable.delivery import call_index
+from crdtmesh.runtime.durable.listing import call_list
+from crdtmesh.runtime.durable.listing.call_list import Selection
 from crdtmesh.runtime.durable.messages.backlog import Backlog
 from crdtmesh.runtime.durable.messages.source import DurableMessages
-from crdtmesh.runtime.registry.pauses import Selector
+from crdtmesh.runtime.kernel.pauses import Selector
 from crdtmesh.sdk import Context, InvalidRequest, Operation, System, action, applies, listens, timer
 from crdtmesh.testing import simulated
 from crdtmesh.wire.gen.crdtmesh.v1 import kept_calls_pb2, state_pb2

@@ -7,8 +7,8 @@ import pytest
 from pydantic import create_model
 
 from crdtmesh.sdk import CallError, PNCounter, System, action, follows
-from crdtmesh.sdk.actors.checks import Mismatch, check_for
-from crdtmesh.sdk.actors.other_fields import OtherFields
+from crdtmesh.sdk.values.checks import Mismatch, check_for
+from crdtmesh.sdk.values.other_fields import OtherFields
 from crdtmesh.testing import simulated
 from crdtmesh.wire.gen.crdtmesh.v1.actors_pb2 import RebuildRequest
 from crdtmesh.wire.gen.crdtmesh.v1.kept_calls_pb2 import IgnoreFieldRequest

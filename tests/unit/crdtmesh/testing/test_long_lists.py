@@ -7,8 +7,8 @@ import pytest
 
 from crdtmesh.cli.actors import calls
 from crdtmesh.cli.actors.dead_letters import Selection
-from crdtmesh.edge.grpc_api import kept_calls
-from crdtmesh.runtime.durable import call_list
+from crdtmesh.edge.grpc_api.durable import kept_calls
+from crdtmesh.runtime.durable.listing import call_list
 from crdtmesh.sdk import Context, InvalidRequest, Retry, System, action, listens, timer
 from crdtmesh.sdk.client.kept_calls import kept_calls_of
 from crdtmesh.testing import ActorTestKit, simulated

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 import pytest
 
-from crdtmesh.replication.state import operation_ids
+from crdtmesh.replication.state.entries import operation_ids
 from crdtmesh.runtime.state import held_ids, state_lineage
 from crdtmesh.sdk import Context, LWWMap, Retry, RetryAfter, System, action, applies, follows
 from crdtmesh.testing import ActorTestKit

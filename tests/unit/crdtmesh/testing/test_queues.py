@@ -10,7 +10,7 @@ import pytest
 from crdtmesh.cli.actors.dead_letters import Selection
 from crdtmesh.cli.actors.queues import SelectedWork
 from crdtmesh.common.rates import parse_rate
-from crdtmesh.edge.grpc_api import queues
+from crdtmesh.edge.grpc_api.durable import queues
 from crdtmesh.sdk import (
     Context,
     DefinitionError,

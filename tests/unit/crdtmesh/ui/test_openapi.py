@@ -7,10 +7,10 @@ import re
 import pytest
 from openapi_spec_validator import validate
 
-from crdtmesh.sdk.actors.json_schema import action_schemas
+from crdtmesh.sdk.actors.schemas.json_schema import action_schemas
 from crdtmesh.sdk.client.cluster import ActionSchema, ActorInfo
 from crdtmesh.ui import openapi
-from tests.unit.crdtmesh.sdk.actors.test_json_schema import system
+from tests.unit.crdtmesh.sdk.actors.schemas.test_json_schema import system
 from tests.unit.crdtmesh.ui.test_api import api
 
 SCHEMAS = tuple(

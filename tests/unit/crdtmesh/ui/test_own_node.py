@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from crdtmesh.crdts.core.operations import Operation
-from crdtmesh.edge.grpc_api.server import Service
+from crdtmesh.edge.grpc_api.server.server import Service
 from crdtmesh.sdk.state import StateClient
 from crdtmesh.ui.own_node import OwnPage
 from crdtmesh.wire import values

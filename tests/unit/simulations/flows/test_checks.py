@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from crdtmesh.runtime.messaging.route_runner import HOPS_MAX
+from crdtmesh.runtime.effects.route_runner import HOPS_MAX
 from simulations.clients.history import History, Outcome
 from simulations.flows.actors import CLERK, PAGE, RUNNER, piped
 from simulations.flows.checks import Finals, check_flows

@@ -12,7 +12,7 @@ from crdtmesh.edge.contracts.contract_call import ContractCall
 from crdtmesh.edge.contracts.proto_files import read_protos
 from crdtmesh.edge.contracts.services import Contracts
 from crdtmesh.edge.contracts.transcoding import Transcoding
-from crdtmesh.edge.grpc_api.action_schemas import ActionSchemas
+from crdtmesh.edge.grpc_api.hosts.action_schemas import ActionSchemas
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import Kind
 from crdtmesh.runtime.errors import ErrorCode, Outcome

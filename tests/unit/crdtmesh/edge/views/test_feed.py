@@ -7,7 +7,7 @@ from crdtmesh.runtime.messages import TurnEffects
 from crdtmesh.runtime.state.history.rows import Row, ViewTable
 from crdtmesh.runtime.state.opaque_state import OpaqueState
 from tests.unit.crdtmesh.runtime.cluster import TILL, Cluster
-from tests.unit.crdtmesh.runtime.durable.test_projections import SALES, SALES_KEY, agreeing
+from tests.unit.crdtmesh.runtime.durable.projections.test_projections import SALES, SALES_KEY, agreeing
 from tests.unit.crdtmesh.runtime.mesh import TYPE_URL, definition
 
 # The first byte of a state is its key.

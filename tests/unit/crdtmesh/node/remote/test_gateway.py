@@ -10,7 +10,7 @@ from crdtmesh.identity.names import Name
 from crdtmesh.node.remote.credentials import CredentialFiles
 from crdtmesh.node.remote.gateway import Gateway
 from crdtmesh.node.security.expiry import client_warnings
-from tests.unit.crdtmesh.runtime.durable.sites import Office, Shop
+from tests.unit.crdtmesh.runtime.durable.delivery.sites.sites import Office, Shop
 
 DAY_S = 86_400
 

@@ -19,7 +19,7 @@ from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
 from crdtmesh.runtime.options import RuntimeOptions
-from crdtmesh.runtime.registry.placement import Placement
+from crdtmesh.runtime.placement.placement import Placement
 from crdtmesh.runtime.runtime import Runtime
 from crdtmesh.runtime.state.counter_shares import own_rights
 from crdtmesh.wire import values

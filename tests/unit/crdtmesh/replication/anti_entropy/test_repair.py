@@ -14,8 +14,8 @@ from crdtmesh.replication.options import (
     ReplicationOptions,
 )
 from crdtmesh.replication.outputs import CaughtUp, Changed, EntryKey, Persist, SendTo
-from crdtmesh.replication.state.events import EntryName, Event, KeyDelta
-from crdtmesh.replication.state.shard import Shard
+from crdtmesh.replication.state.entries.events import EntryName, Event, KeyDelta
+from crdtmesh.replication.state.shards.shard import Shard
 from tests.unit.crdtmesh.replication.mesh import (
     LIST,
     PRICE,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from crdtmesh.replication.explain.explanation import INTERVALS_MAX
 from crdtmesh.replication.outputs import EntryKey, Explanation, Writer
-from crdtmesh.replication.state.keyspace import shard_number
+from crdtmesh.replication.state.entries.keyspace import shard_number
 from tests.unit.crdtmesh.replication.mesh import LIST, STOCK, Mesh, add, increment, remove
 
 

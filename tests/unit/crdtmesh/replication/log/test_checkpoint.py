@@ -7,7 +7,7 @@ import pytest
 from crdtmesh.replication.errors import LimitExceeded
 from crdtmesh.replication.options import SYSTEMS_MAX, ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.state.untouched_entries import UNTOUCHED_MAX
+from crdtmesh.replication.state.shards.untouched_entries import UNTOUCHED_MAX
 from tests.unit.crdtmesh.replication.mesh import LIST, STOCK, Mesh, add, increment, remove
 
 NOTES = EntryKey("office", "notes", "ORSet")

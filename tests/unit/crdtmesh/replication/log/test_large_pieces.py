@@ -14,7 +14,7 @@ from crdtmesh.persistence.base import Record, StateRecord
 from crdtmesh.persistence.errors import CorruptRecord
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.state.rows import write_row
+from crdtmesh.replication.state.entries.rows import write_row
 from crdtmesh.testing.cluster.world.store_image import StoreImage
 from tests.unit.crdtmesh.replication.mesh import STOCK, Mesh, increment
 

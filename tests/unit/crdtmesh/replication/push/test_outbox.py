@@ -15,8 +15,8 @@ from crdtmesh.replication import messages
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.push.outbox import coalesce
-from crdtmesh.replication.state.events import EntryName, Event, KeyDelta
-from crdtmesh.replication.state.shard import Shard
+from crdtmesh.replication.state.entries.events import EntryName, Event, KeyDelta
+from crdtmesh.replication.state.shards.shard import Shard
 from tests.unit.crdtmesh.replication.mesh import LIST, PRICE, STOCK, Mesh, add, increment, kind_of, remove
 
 ONE_SHARD = ReplicationOptions(shards=1)

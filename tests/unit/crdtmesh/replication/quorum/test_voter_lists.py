@@ -12,10 +12,10 @@ from crdtmesh.replication.log.checkpoint import PEERS_KEY
 from crdtmesh.replication.options import SHARDS_DEFAULT
 from crdtmesh.replication.outputs import SendTo
 from crdtmesh.replication.quorum import messages as lw
-from crdtmesh.replication.state.events import EntryName
+from crdtmesh.replication.state.entries.events import EntryName
 from tests.unit.crdtmesh.replication.mesh import LIST, PRICE, Mesh, add, kind_of, remove
-from tests.unit.crdtmesh.replication.quorum.test_reads import read_of
-from tests.unit.crdtmesh.replication.quorum.test_writes import cut, told, voting
+from tests.unit.crdtmesh.replication.quorum.coordinator.test_reads import read_of
+from tests.unit.crdtmesh.replication.quorum.coordinator.test_writes import cut, told, voting
 
 
 def work(mesh: Mesh) -> None:

@@ -11,8 +11,8 @@ from crdtmesh.replication import messages as wire
 from crdtmesh.replication.offloaded_messages import OffloadedMessage
 from crdtmesh.replication.options import NAME_BYTES_MAX, ReplicationOptions
 from crdtmesh.replication.outputs import Changed, EntryKey, SendTo, ShardTaken
-from crdtmesh.replication.state.rows import canonical_in, context_of_foreign, name_in, require_below, write_row
-from crdtmesh.replication.state.unknown_types import canonical
+from crdtmesh.replication.state.entries.rows import canonical_in, context_of_foreign, name_in, require_below, write_row
+from crdtmesh.replication.state.entries.unknown_types import canonical
 from crdtmesh.replication.transfer import messages as shard_wire
 from crdtmesh.replication.update import Update
 from tests.unit.crdtmesh.replication.mesh import LIST, STOCK, Mesh, add, increment, remove

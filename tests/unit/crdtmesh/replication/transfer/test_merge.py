@@ -6,9 +6,9 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication import event_writer
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import Changed, ChangesDelayed, EntryKey, ShardTaken
-from crdtmesh.replication.state import expiry
-from crdtmesh.replication.state.durable_calls import outbox_call_key
-from crdtmesh.replication.state.prepared_joins import PreparedJoins
+from crdtmesh.replication.state.entries.durable_calls import outbox_call_key
+from crdtmesh.replication.state.expiry import expiry
+from crdtmesh.replication.state.shards.prepared_joins import PreparedJoins
 from crdtmesh.replication.update import Update
 from tests.unit.crdtmesh.replication.mesh import Mesh, add, remove
 

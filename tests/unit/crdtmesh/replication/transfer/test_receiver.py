@@ -10,9 +10,9 @@ from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.crdts.core.dots import pack_dot
 from crdtmesh.crdts.errors import CodecError
 from crdtmesh.replication.options import BUCKETS
-from crdtmesh.replication.state.events import EntryName, EntryState
-from crdtmesh.replication.state.fingerprints import bucket_of
-from crdtmesh.replication.state.shard import Shard
+from crdtmesh.replication.state.entries.events import EntryName, EntryState
+from crdtmesh.replication.state.shards.fingerprints import bucket_of
+from crdtmesh.replication.state.shards.shard import Shard
 from crdtmesh.replication.transfer.messages import Offer, Stage
 from crdtmesh.replication.transfer.receiver import Staging
 

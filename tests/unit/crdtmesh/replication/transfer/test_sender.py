@@ -13,7 +13,7 @@ from crdtmesh.replication.anti_entropy.read_repair import entry_messages
 from crdtmesh.replication.levels import voters_key
 from crdtmesh.replication.options import SECOND_NS, ReplicationOptions
 from crdtmesh.replication.outputs import Changed, EntryKey, SendTo
-from crdtmesh.replication.state.fingerprints import bucket_of
+from crdtmesh.replication.state.shards.fingerprints import bucket_of
 from crdtmesh.replication.transfer.messages import read_stage
 from crdtmesh.replication.transfer.sender import OutgoingTransfer
 from tests.unit.crdtmesh.replication.mesh import LIST, STOCK, Mesh, add, increment, kind_of, remove

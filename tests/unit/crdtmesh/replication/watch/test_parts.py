@@ -10,7 +10,7 @@ from crdtmesh.crdts.core.divisible import FEW_PARTS
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.parts import DIVISIBLE, SETS
 from crdtmesh.crdts.removals import removal_of
-from crdtmesh.edge.grpc_api import watch as endpoint
+from crdtmesh.edge.grpc_api.state import watch as endpoint
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.watch.differences import TOUCHED_MAX, Shown, difference
 from crdtmesh.replication.watch.subscription import Selection, WatchKind

@@ -5,7 +5,7 @@ from typing import Any
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.messages import CallExtra
 from crdtmesh.runtime.options import RuntimeOptions
-from crdtmesh.runtime.registry.placement import Placement
+from crdtmesh.runtime.placement.placement import Placement
 from crdtmesh.runtime.runtime import Runtime
 from tests.unit.crdtmesh.runtime.mesh import (
     ECHO,

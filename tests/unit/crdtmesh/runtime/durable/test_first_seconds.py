@@ -1,6 +1,6 @@
 """A node that has just gained a majority does not guess which node runs a single-writer actor."""
 
-from crdtmesh.runtime.durable.ownership import ANNOUNCEMENT_WAIT_NS
+from crdtmesh.runtime.durable.delivery.ownership import ANNOUNCEMENT_WAIT_NS
 from tests.unit.crdtmesh.runtime.durable.helpers import later
 from tests.unit.crdtmesh.runtime.mesh import MS_NS, STOCK, Node, definition, link_voters, run
 

@@ -10,8 +10,8 @@ from crdtmesh.runtime.address import ActorAddress, state_key
 from crdtmesh.runtime.definition import Channel, Kind
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.events import MessagesDropped, OneWayCallFailed
-from crdtmesh.runtime.messaging import fan_out
-from crdtmesh.runtime.messaging.fan_out import UNPACED_MAX
+from crdtmesh.runtime.topics import fan_out
+from crdtmesh.runtime.topics.fan_out import UNPACED_MAX
 from crdtmesh.runtime.workflow import Broadcast
 from tests.unit.crdtmesh.runtime.durable.helpers import later, restart
 from tests.unit.crdtmesh.runtime.mesh import CALLER, SYSTEM, TYPE_URL, Node, definition, deliver, link_voters, run

@@ -5,9 +5,9 @@ import pytest
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallerId, ChannelMessage
-from crdtmesh.runtime.messaging.subscribers import Topic
 from crdtmesh.runtime.routing.peer_codec import MESSAGE_BYTES_MAX, decode
 from crdtmesh.runtime.routing.peer_requests import Request, RequestKind, Response
+from crdtmesh.runtime.topics.subscribers import Topic
 from tests.unit.crdtmesh.runtime.mesh import ECHO, SYSTEM, TYPE_URL, Node, definition
 
 LIMIT = 4

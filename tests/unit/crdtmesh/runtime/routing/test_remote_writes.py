@@ -9,9 +9,9 @@ from crdtmesh.common.retry_policy import RetryPolicy
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import CallExtra, TurnEffects
-from crdtmesh.runtime.turns import site_work
+from crdtmesh.runtime.turns.deduplication import site_work
 from crdtmesh.runtime.workflow import Invocation, Workflow
-from tests.unit.crdtmesh.runtime.durable.sites import LEDGER, Office, Shop
+from tests.unit.crdtmesh.runtime.durable.delivery.sites.sites import LEDGER, Office, Shop
 from tests.unit.crdtmesh.runtime.mesh import SYSTEM, TYPE_URL, definition
 
 pytestmark = pytest.mark.slow

@@ -1,7 +1,7 @@
 """A node that lacks its cluster's state does not activate CRDT actors by itself."""
 
 from crdtmesh.runtime.messages import CallExtra
-from crdtmesh.runtime.registry.standing.rules import Join
+from crdtmesh.runtime.standing.rules import Join
 from tests.unit.crdtmesh.runtime.mesh import LIST, STOCK, TYPE_URL, Host, Node, definition, link_voters, run
 
 TIMED = {"is_eager": True, "timers": (("echo", 30_000),)}

@@ -5,7 +5,7 @@ import pytest
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.messages import TurnEffects
 from crdtmesh.runtime.workflow import Invocation, Workflow
-from tests.unit.crdtmesh.runtime.durable.sites import Mesh
+from tests.unit.crdtmesh.runtime.durable.delivery.sites.sites import Mesh
 from tests.unit.crdtmesh.runtime.mesh import SYSTEM, TYPE_URL, definition
 
 FRONT, BACK = ActorAddress(SYSTEM, "front"), ActorAddress(SYSTEM, "back")

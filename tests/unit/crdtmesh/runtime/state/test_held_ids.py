@@ -4,7 +4,7 @@ from collections import Counter
 
 import pytest
 
-from crdtmesh.replication.state.operation_ids import JOB_HOLDS_MAX, OPERATION_ID_MS, IdSource
+from crdtmesh.replication.state.entries.operation_ids import JOB_HOLDS_MAX, OPERATION_ID_MS, IdSource
 from crdtmesh.runtime.state import held_ids, state_lineage
 from crdtmesh.runtime.state.held_ids import HELD_MAX, split_held
 from crdtmesh.runtime.state.state_lineage import Lineage

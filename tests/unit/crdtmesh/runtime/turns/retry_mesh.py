@@ -16,14 +16,14 @@ from crdtmesh.common.retry_policy import RETRY_AFTER, RetryPolicy
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import Channel
-from crdtmesh.runtime.durable.call_index import id_of
-from crdtmesh.runtime.durable.cron_schedule import CronSchedule
+from crdtmesh.runtime.durable.delivery.call_index import id_of
+from crdtmesh.runtime.durable.schedules.cron_schedule import CronSchedule
 from crdtmesh.runtime.errors import ErrorCode
+from crdtmesh.runtime.kernel.pauses import Selector
 from crdtmesh.runtime.messages import Call, CallExtra, CallFailure, TurnEffects
-from crdtmesh.runtime.registry.pauses import Selector
 from crdtmesh.runtime.state.opaque_state import OpaqueState
 from crdtmesh.runtime.workflow import Broadcast, Invocation, Route, RouteKind, Workflow
-from tests.unit.crdtmesh.runtime.durable.sites import OFFICE, Mesh, Shop
+from tests.unit.crdtmesh.runtime.durable.delivery.sites.sites import OFFICE, Mesh, Shop
 from tests.unit.crdtmesh.runtime.mesh import CALLER, TYPE_URL, definition, raised
 
 FIRST, BOOKS, PRINTER, CART = (ActorAddress(OFFICE, name) for name in ("first", "books", "printer", "cart"))

@@ -8,7 +8,7 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import STATE_CHANGED, STATE_UNCHANGED
-from crdtmesh.runtime.turns.results import Cause
+from crdtmesh.runtime.turns.writes.results import Cause
 from tests.unit.crdtmesh.runtime.mesh import CALLER, MS_NS, SYSTEM, Node
 
 KEY = EntryKey(SYSTEM, "visits", "PNCounter")

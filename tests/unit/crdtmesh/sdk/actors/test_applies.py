@@ -9,9 +9,9 @@ import pytest
 
 from crdtmesh.sdk import Context, ORSet, System, action, applies
 from crdtmesh.sdk.actors.applies import Emitted, Journal, appliers_of, fold
-from crdtmesh.sdk.actors.opaque import OpaqueType, StateUnreadable
 from crdtmesh.sdk.errors import DefinitionError
-from crdtmesh.sdk.host.opaque_copy import OpaqueCopy
+from crdtmesh.sdk.host.copies.opaque_copy import OpaqueCopy
+from crdtmesh.sdk.stored_states.opaque import OpaqueType, StateUnreadable
 from crdtmesh.wire import payloads
 
 

@@ -12,8 +12,8 @@ from google.protobuf.wrappers_pb2 import BytesValue, Int32Value
 
 from crdtmesh.sdk import Context
 from crdtmesh.sdk.actors.binding import MISSING, BindingError, Signature
-from crdtmesh.sdk.actors.checks import Mismatch, check_for
 from crdtmesh.sdk.errors import DefinitionError
+from crdtmesh.sdk.values.checks import Mismatch, check_for
 from crdtmesh.wire.gen.crdtmesh.v1 import values_pb2
 
 

@@ -6,7 +6,7 @@ import sys
 import pytest
 
 from crdtmesh.sdk import DefinitionError, ORSet, System, action
-from crdtmesh.sdk.actors.context import Context
+from crdtmesh.sdk.actors.context.context import Context
 from crdtmesh.sdk.actors.method_hints import hints_of
 from crdtmesh.sdk.actors.method_signature import signature_of
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from crdtmesh.edge.grpc_api.call_stream import LAST_ID
+from crdtmesh.edge.grpc_api.actors.call_stream import LAST_ID
 from crdtmesh.sdk import Client, StorageFailed
 from crdtmesh.sdk.errors import (
     CallTimeout,

@@ -3,7 +3,7 @@
 import pytest
 
 from crdtmesh.common.call_metadata import JOB_METADATA, JOB_NEW_METADATA, JOB_PRIORITY_METADATA
-from crdtmesh.sdk.actors.effects import job_metadata
+from crdtmesh.sdk.actors.context.effects import job_metadata
 from crdtmesh.sdk.client.jobs import Job, ask, persistent
 from crdtmesh.sdk.errors import CallError, ConnectionLost, InvalidRequest, LimitReached, NotConnected, UnknownJob
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2

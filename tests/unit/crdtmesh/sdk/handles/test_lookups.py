@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from crdtmesh.edge.grpc_api.partial_reads import PARTS_MAX
+from crdtmesh.edge.grpc_api.state.partial_reads import PARTS_MAX
 from crdtmesh.sdk import Client, InvalidRequest, Operation, System, action
 from crdtmesh.sdk.state import EntryRequests
 from crdtmesh.testing import ActorTestKit

@@ -9,7 +9,7 @@ from pydantic import BaseModel
 from crdtmesh.common.call_metadata import ATTEMPT_METADATA, RAISED_METADATA, SCOPE_METADATA
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.common.nested_calls import NESTED_METADATA, NestedCall
-from crdtmesh.sdk.actors.context import Context
+from crdtmesh.sdk.actors.context.context import Context
 from crdtmesh.sdk.errors import CallError
 from crdtmesh.sdk.host.call_ids import CallIds
 from crdtmesh.sdk.transport.refs import ActorRef

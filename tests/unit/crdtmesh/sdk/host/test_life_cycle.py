@@ -9,8 +9,8 @@ from collections.abc import AsyncIterator
 import pytest
 
 from crdtmesh.sdk import Context, DefinitionError, LWWMap, System, action
-from crdtmesh.sdk.actors.advice import warn_once
 from crdtmesh.sdk.host.host import Host
+from crdtmesh.sdk.values.advice import warn_once
 from crdtmesh.testing import ActorTestKit
 
 KITS = pytest.mark.parametrize("make_kit", [ActorTestKit, ActorTestKit.running])

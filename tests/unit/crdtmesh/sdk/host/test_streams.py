@@ -11,7 +11,7 @@ import pytest
 from crdtmesh.sdk import Context, PNCounter, System, action, timer
 from crdtmesh.sdk.actors.binding import BindingError
 from crdtmesh.sdk.errors import DefinitionError
-from crdtmesh.sdk.host.actor_records import ActorRecord, Route
+from crdtmesh.sdk.host.copies.actor_records import ActorRecord, Route
 from crdtmesh.sdk.host.handler_task import ANSWERS_MAX
 from crdtmesh.sdk.host.streams import STREAMS_MAX, Streams
 from crdtmesh.sdk.transport.refs import ActorRef

@@ -12,8 +12,8 @@ import pytest
 
 from crdtmesh.observability import logs
 from crdtmesh.sdk import CallError, Context, Retry, System, action
-from crdtmesh.sdk.actors.mismatch import mismatch
 from crdtmesh.sdk.host.turn_logs import FailureLog
+from crdtmesh.sdk.values.mismatch import mismatch
 from crdtmesh.testing import ActorTestKit
 
 log = logging.getLogger("bakery")

@@ -1,4 +1,4 @@
-"""Rehearsals. The backup comes from a simulated disk; `tests/e2e/test_rehearsal.py` uses those of real nodes."""
+"""Rehearsals. The backup comes from a simulated disk; `tests/e2e/calls/test_rehearsal.py` uses those of real nodes."""
 
 import base64
 import socket

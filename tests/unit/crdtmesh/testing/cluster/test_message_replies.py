@@ -5,8 +5,8 @@ from unittest import mock
 
 import pytest
 
-from crdtmesh.runtime.durable.completions import Completions
-from crdtmesh.runtime.turns import piped_results
+from crdtmesh.runtime.durable.delivery.completions import Completions
+from crdtmesh.runtime.turns.deduplication import piped_results
 from crdtmesh.sdk import Context, PNCounter, Retry, System, action, listens
 from crdtmesh.testing import SimulatedCluster, simulated
 

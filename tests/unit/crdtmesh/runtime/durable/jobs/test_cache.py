@@ -3,7 +3,7 @@
 import pytest
 
 from crdtmesh.replication.log.checkpoint import entry_records
-from crdtmesh.replication.state.packed_entry import PackedEntry
+from crdtmesh.replication.state.entries.packed_entry import PackedEntry
 from crdtmesh.runtime.durable.jobs import records
 from crdtmesh.runtime.durable.jobs.store import JobStore
 from tests.unit.crdtmesh.runtime.durable.jobs.cluster import Cluster

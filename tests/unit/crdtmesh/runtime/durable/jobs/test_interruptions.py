@@ -6,11 +6,12 @@ from crdtmesh.common.call_metadata import JOB_METADATA
 from crdtmesh.common.retry_policy import RetryPolicy
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.levels import voters_key
-from crdtmesh.runtime.durable.retry import UPGRADE_MS_MAX
+from crdtmesh.runtime.durable.tasks.retry import UPGRADE_MS_MAX
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import STATE_UNCHANGED, TurnEffects
-from crdtmesh.runtime.turns.open_streams import OPENING_AGE_NS_MAX
+from crdtmesh.runtime.turns.mailboxes.open_streams import OPENING_AGE_NS_MAX
 from crdtmesh.runtime.workflow import Invocation, Workflow
+from tests.unit.crdtmesh.runtime.durable.control.test_call_commands import asked
 from tests.unit.crdtmesh.runtime.durable.jobs.cluster import Cluster
 from tests.unit.crdtmesh.runtime.durable.jobs.test_jobs import job, node_with_host, submit
 from tests.unit.crdtmesh.runtime.durable.jobs.test_ownership import (
@@ -18,7 +19,6 @@ from tests.unit.crdtmesh.runtime.durable.jobs.test_ownership import (
     accepted_without_a_majority_at_a,
     running_at_a,
 )
-from tests.unit.crdtmesh.runtime.durable.test_call_commands import asked
 from tests.unit.crdtmesh.runtime.mesh import ECHO, STOCK, TYPE_URL, Node, definition
 
 

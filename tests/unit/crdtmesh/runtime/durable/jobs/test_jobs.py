@@ -8,18 +8,18 @@ from crdtmesh.common.call_metadata import JOB_METADATA
 from crdtmesh.common.retry_policy import RetryPolicy
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.options import ReplicationOptions
-from crdtmesh.replication.state.packed_entry import PackedEntry
+from crdtmesh.replication.state.entries.packed_entry import PackedEntry
 from crdtmesh.runtime.definition import Kind
 from crdtmesh.runtime.durable.jobs import submissions
 from crdtmesh.runtime.durable.jobs.attempts import ANSWER_BYTES_MAX, HOST_LOSSES_MAX
 from crdtmesh.runtime.durable.jobs.records import Job, JobPhase, key_of
-from crdtmesh.runtime.durable.retry import JOB_DEFAULTS
+from crdtmesh.runtime.durable.tasks.retry import JOB_DEFAULTS
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import ONE_WAY_TIMEOUT_MS, STATE_CHANGED, CallExtra, TurnEffects
 from crdtmesh.runtime.workflow import Invocation, Workflow
 from tests.unit.crdtmesh.runtime import mesh
+from tests.unit.crdtmesh.runtime.durable.control.test_call_commands import asked, listed
 from tests.unit.crdtmesh.runtime.durable.jobs.cluster import store_legacy_job
-from tests.unit.crdtmesh.runtime.durable.test_call_commands import asked, listed
 from tests.unit.crdtmesh.runtime.mesh import (
     CALLER,
     ECHO,

@@ -8,10 +8,10 @@ from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import Channel, Kind
 from crdtmesh.runtime.durable.messages.source import TAKEN_MAX
 from crdtmesh.runtime.errors import ErrorCode
-from crdtmesh.runtime.messaging.consumers import WINDOW_MAX
-from crdtmesh.runtime.registry.pauses import Selector
+from crdtmesh.runtime.kernel.pauses import Selector
+from crdtmesh.runtime.topics.consumers import WINDOW_MAX
 from crdtmesh.runtime.workflow import Broadcast
-from tests.unit.crdtmesh.runtime.durable.test_durable_messages import BILLS, TOPIC, keeping, listening
+from tests.unit.crdtmesh.runtime.durable.messages.test_durable_messages import BILLS, TOPIC, keeping, listening
 from tests.unit.crdtmesh.runtime.mesh import CALLER, SYSTEM, TYPE_URL, definition, link_voters, run, unlink
 
 

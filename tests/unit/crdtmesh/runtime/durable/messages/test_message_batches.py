@@ -5,8 +5,8 @@ from crdtmesh.replication.outputs import Changed
 from crdtmesh.runtime.errors import Outcome
 from crdtmesh.runtime.workflow import Broadcast
 from tests.unit.crdtmesh.runtime.durable.messages.test_consumer_groups import consume, send
+from tests.unit.crdtmesh.runtime.durable.messages.test_durable_messages import BILLS, TOPIC, keeping, listening
 from tests.unit.crdtmesh.runtime.durable.messages.test_publishing import subscribe
-from tests.unit.crdtmesh.runtime.durable.test_durable_messages import BILLS, TOPIC, keeping, listening
 from tests.unit.crdtmesh.runtime.mesh import CALLER, SYSTEM, TYPE_URL
 
 

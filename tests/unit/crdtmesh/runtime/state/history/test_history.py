@@ -10,7 +10,7 @@ import pytest
 
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
-from crdtmesh.replication.state.entry import EntryView
+from crdtmesh.replication.state.entries.entry import EntryView
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import FOLD_ACTION
 from crdtmesh.runtime.errors import ErrorCode
@@ -31,8 +31,8 @@ from crdtmesh.runtime.state.history.recording import EVENT_BYTES_MAX, UPDATED, B
 from crdtmesh.runtime.state.history.tail import PART, Tail
 from crdtmesh.runtime.state.opaque_state import OpaqueState
 from crdtmesh.wire import payloads
+from tests.unit.crdtmesh.runtime.effects.test_workflow_runner import one
 from tests.unit.crdtmesh.runtime.mesh import MS_NS, SYSTEM, TYPE_URL, Host, Node, definition
-from tests.unit.crdtmesh.runtime.messaging.test_workflow_runner import one
 
 CART = ActorAddress(SYSTEM, "cart")
 CART_KEY = EntryKey(SYSTEM, "cart", "LWWRegister")

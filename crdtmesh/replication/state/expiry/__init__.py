@@ -1,0 +1,1 @@
+"""Hides entries whose ttl has ended. `quorum.expiry_removal` removes them."""

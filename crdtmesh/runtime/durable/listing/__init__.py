@@ -1,0 +1,1 @@
+"""Paged lists and counts of all kinds of durable work. Changes nothing."""

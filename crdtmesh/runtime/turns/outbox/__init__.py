@@ -1,0 +1,1 @@
+"""The transactional outbox: stores a turn's durable effects with its state. `durable.calls` relays them."""

@@ -1,0 +1,1 @@
+"""How callers name an action and encode its arguments and options. Clients and handlers share this code."""

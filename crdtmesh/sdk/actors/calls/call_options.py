@@ -1,0 +1,122 @@
+"""Encodes a call's options as metadata, and decodes its result."""
+
+from __future__ import annotations
+
+import functools
+import json
+from collections.abc import Mapping
+from typing import Any, NamedTuple, cast
+
+from crdtmesh.common.call_metadata import EXISTING_METADATA, STATE_VALUE, STORE_METADATA
+from crdtmesh.common.levels import NODE_METADATA, OPERATION_METADATA, WRITE_LEVEL_METADATA, LevelInvalid, parse_level
+from crdtmesh.common.nested_calls import RESULT_BYTES_MAX
+from crdtmesh.common.repeats import MISSING_RESULT
+from crdtmesh.sdk.errors import CallError, error_for
+from crdtmesh.sdk.transport.node_warnings import warn_once
+from crdtmesh.sdk.values.checks import Check, Mismatch, Purpose, check_for
+from crdtmesh.sdk.values.type_variables import AnswerT
+from crdtmesh.wire import payloads
+from crdtmesh.wire.model_notes import apply_notes
+
+
+def with_terms(
+    metadata: Mapping[str, str] | None, write: str | None, operation_id: str, node: str = "", *, existing: bool = False
+) -> Mapping[str, str] | None:
+    """Returns the metadata with the call's write level, operation id, target node and `existing` added.
+
+    Raises:
+        ValueError: `write` is not a consistency level.
+    """
+    terms: dict[str, str] = {NODE_METADATA: node} if node else {}
+    if operation_id:
+        terms[OPERATION_METADATA] = operation_id
+    if existing:
+        terms[EXISTING_METADATA] = "true"
+    if write is not None:
+        terms[WRITE_LEVEL_METADATA] = checked_level(write)
+    return {**(metadata or {}), **terms} if terms else metadata
+
+
+def job_error(text: str) -> CallError:
+    """Decodes the failure that a node passes to a job's reply action."""
+    from crdtmesh.sdk.transport.calls import error_code, outcome_of
+
+    failure = json.loads(text)
+    return error_for(
+        error_code(failure["code"]), failure["message"], outcome_of(failure["outcome"]), failure["refusal"]
+    )
+
+
+def with_store_level(metadata: Mapping[str, str] | None, write: str | None) -> Mapping[str, str] | None:
+    """Returns the metadata with the level added at which a durable call or job is stored."""
+    return metadata if write is None else {**(metadata or {}), STORE_METADATA: checked_level(write)}
+
+
+def checked_level(write: str) -> str:
+    """Returns `write`, or raises `ValueError` if it is not a consistency level."""
+    try:
+        parse_level(write)
+    except LevelInvalid as error:
+        raise ValueError(str(error)) from None
+    return write
+
+
+def _result_check(kind: Any) -> Check:
+    return _class_check(kind) if isinstance(kind, type) else check_for(kind, Purpose.RESULT)
+
+
+@functools.lru_cache(1_024)  # unions are not cached: `A | B` equals `B | A`, but their checks may differ
+def _class_check(kind: Any) -> Check:
+    return check_for(kind, Purpose.RESULT)
+
+
+class IfStored(NamedTuple):
+    """A result type that the caller has not asked for, such as the annotation behind a typed reference."""
+
+    kind: Any
+
+
+def answer_as(type_url: str, payload: bytes, kind: type[AnswerT], action: str, *, may_repeat: bool = False) -> AnswerT:
+    """Decodes the result of a call, and converts it to `kind` unless that is `Any`.
+
+    `may_repeat` is for calls with an operation id (idempotency key), whose empty reply is None regardless of `kind`.
+    """
+    if type_url == MISSING_RESULT:
+        _report_missing(action, is_needed=not isinstance(kind, IfStored) and kind not in (Any, None, type(None)))
+        return cast("AnswerT", None)
+    if isinstance(kind, IfStored):
+        kind = kind.kind
+    if may_repeat and payloads.is_nothing(type_url):
+        return cast("AnswerT", None)
+    try:
+        value = _state_in(payload) if type_url == STATE_VALUE else payloads.decode(type_url, payload)
+        answer: AnswerT = value if kind is Any else _result_check(kind)(value)
+    except (Mismatch, payloads.PayloadError) as problem:
+        raise payloads.UnreadableAnswer(f"{action}: the answer: {problem}") from None
+    if kind is not Any and (problems := apply_notes(payloads.notes_in(type_url, payload), answer, allows_base=True)):
+        raise payloads.UnreadableAnswer(f"{action}: the answer: {problems[0]}")
+    return answer
+
+
+def _state_in(payload: bytes) -> Any:
+    """Returns the value of a CRDT, which the built-in action `get` has sent."""
+    from crdtmesh.sdk.actors.calls.results import with_lists
+    from crdtmesh.wire.gen.crdtmesh.v1.values_pb2 import Value
+    from crdtmesh.wire.values import plain_from_value
+
+    return with_lists(plain_from_value(Value.FromString(payload))[1])
+
+
+def _report_missing(action: str, *, is_needed: bool) -> None:
+    """Raises for a retry without a stored result, if the caller has asked for the result. Otherwise it only warns.
+
+    A program that ignores the result would retry after an error until its id has expired, and then write twice.
+    """
+    advice = f"(the limit is {RESULT_BYTES_MAX} bytes); read it with another call"
+    if is_needed:
+        raise payloads.UnreadableAnswer(
+            f"{action}: an earlier attempt was applied, but its result was not stored {advice}"
+        )
+    warn_once(
+        f"{action}: a retry returned None, because an earlier attempt was applied and its result is not stored {advice}"
+    )

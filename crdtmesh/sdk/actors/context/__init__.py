@@ -1,0 +1,1 @@
+"""What a handler can see and do in a turn. Read `context` first."""

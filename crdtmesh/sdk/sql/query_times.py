@@ -1,0 +1,170 @@
+"""Finds the expressions of a query that can return a time, and so need the collation of times.
+
+SQLite gives a column's collation to the column itself, also in parentheses, in a cast, and as a column of a subquery in
+`FROM`. It is lost in `CASE`, in a function, in a subquery that is an operand, and within JSON.
+
+Names are matched without their scopes. That is safe, because the collation compares any other text as text.
+"""
+
+from __future__ import annotations
+
+import datetime as dt
+import re
+from collections.abc import Collection, Iterator, Mapping
+from typing import Any, Final
+
+from crdtmesh.common.state_formats import TIME, Shape
+from crdtmesh.sdk.sql.query_operands import Operands, Span
+from crdtmesh.sdk.sql.query_words import Words
+from crdtmesh.sdk.sql.table import Table
+
+# The functions that can return one of their arguments, or its value in another row.
+_CHOOSING_FUNCTIONS: Final = frozenset(
+    {
+        *("min", "max", "coalesce", "ifnull", "iif", "if", "nullif", "likely", "unlikely", "likelihood"),
+        *("lag", "lead", "first_value", "last_value", "nth_value"),
+    }
+)
+_EXTRACTING_FUNCTIONS: Final = frozenset({"json_extract", "jsonb_extract"})
+_ITERATING_FUNCTIONS: Final = frozenset({"json_each", "json_tree", "jsonb_each", "jsonb_tree"})
+_CLAUSES: Final = frozenset({"select", "from", "where", "group", "having", "window", "order", "limit", "values"})
+_PATH_STEP: Final = re.compile(r'"[^"]*"|[^\'$.\[\]]+')
+
+
+def time_ends(words: Words, tables: Collection[Table], values: Mapping[int, Any]) -> set[int]:
+    """Returns the positions of the tokens that the collation must follow. `values` are from `Words.parameters`."""
+    return _Times(words, tables, values).ends()
+
+
+class _Times:
+    """What one query shows about times."""
+
+    def __init__(self, words: Words, tables: Collection[Table], values: Mapping[int, Any]) -> None:
+        self._words = words
+        self._operands = Operands(words)
+        self._parameters = {at for at, value in values.items() if isinstance(value, dt.datetime | dt.time)}
+        # The columns, fields and aliases that are times, and those that are lists or maps of times.
+        self._names = {column.lower() for table in tables for column in table.time_columns}
+        self._containers: set[str] = set()
+        for name, shape in _named_shapes(tables):
+            if _is_time(shape):
+                self._names.add(name.lower())
+            if any(_is_time(part) for each in shape.members for part in (each.items, *each.positions) if part):
+                self._containers.add(name.lower())
+        # The `CASE`s, calls and expressions in parentheses that can return a time.
+        self._terms: set[Span] = set()
+        self._ends = set(self._parameters)
+
+    def ends(self) -> set[int]:
+        if not (self._names or self._containers or self._parameters):
+            return set()
+        words, operands = self._words, self._operands
+        groups, tables = operands.groups(), _table_openings(words)
+        definitions = list(operands.definitions())
+        count = -1
+        while count != len(self._names):  # an alias may use another one that is defined after it
+            count = len(self._names)
+            for group in groups:
+                self._visit(group, is_table=group.first in tables)
+            self._names.update(name for name, span in definitions if self._returns_time(span))
+        self._ends.update(
+            at for at in range(len(words.all)) if words[at - 1] == "->>" and self._selects_time(at, at - 2)
+        )
+        self._visit_compound(operands.selects(0, len(words.all)))
+        for operand, others, is_in_query in operands.comparisons():
+            # `IN` with a list uses only the collation of its left operand.
+            if not is_in_query and words.is_constant(operand.last) and any(map(self._returns_time, others)):
+                self._ends.add(operand.last)
+        return self._ends
+
+    def _visit(self, group: Span, *, is_table: bool) -> None:
+        """Records whether a `CASE`, or the term that has these parentheses, can return a time. Inner ones are known."""
+        words, operands, (first, last) = self._words, self._operands, group
+        function, items = words[first - 1], operands.items(group)
+        if words[first] == "case":
+            if any(map(self._returns_time, operands.branches(group))):
+                self._add(group)
+        elif results := operands.results(group):
+            self._visit_compound(results)
+            if not is_table and any(len(columns) == 1 and self._returns_time(columns[0]) for columns in results):
+                self._add(group)
+        elif function in _ITERATING_FUNCTIONS:
+            if self._has_times(items):
+                self._names.update(("value", "atom"))
+        elif function in _EXTRACTING_FUNCTIONS:
+            if len(items) == 2 and self._selects_time(items[1].last, items[0].last):
+                self._add(Span(first - 1, last))
+        elif function in _CHOOSING_FUNCTIONS:
+            if any(map(self._returns_time, items)):
+                self._add(Span(first - 1, operands.end_of_call(last)))
+        elif function == "cast":
+            if words[last - 1] == "text" and self._returns_time(Span(first + 1, last - 3)):
+                self._terms.add(Span(first - 1, last))
+        elif len(items) == 1 and self._returns_time(items[0]):
+            self._terms.add(group)
+
+    def _visit_compound(self, results: list[list[Span]]) -> None:
+        """A column of `UNION` and the like has the collation of its first `SELECT`, which may have a constant there."""
+        words = self._words
+        for first, *others in zip(*results, strict=False):
+            is_constant = first.first == first.last and (words.is_constant(first.last) or words[first.last] == "null")
+            if is_constant and any(map(self._returns_time, others)):
+                self._add(first)
+
+    def _add(self, term: Span) -> None:
+        self._terms.add(term)
+        self._ends.add(term.last)
+
+    def _returns_time(self, span: Span) -> bool:
+        words, (first, last) = self._words, span
+        if words[first] in ("distinct", "all", "+"):
+            first += 1
+        if Span(first, last) in self._terms or (first == last and last in self._parameters):
+            return True
+        if words[last - 1] == "->>":
+            return self._selects_time(last, last - 2)
+        return words.start(last) == first and words.name(last) in self._names
+
+    def _selects_time(self, path: int, document: int) -> bool:
+        """Whether a JSON path leads to a time. `document` is the last token of the JSON."""
+        *_, container, name = ["", *self._steps(document), *self._steps(path)]
+        return name in self._names or container in self._containers
+
+    def _has_times(self, arguments: list[Span]) -> bool:
+        """Whether the arguments of `json_each` name a list or a map of times."""
+        steps = [step for each in arguments for step in self._steps(each.last - (self._words[each.last] == ")"))]
+        return bool(steps) and steps[-1] in self._containers
+
+    def _steps(self, at: int) -> list[str]:
+        """Returns the keys and indexes of a JSON path, or the name of a column."""
+        word = self._words[at]
+        return [step.strip('"') for step in _PATH_STEP.findall(word)] if word[:1] == "'" else [self._words.name(at)]
+
+
+def _named_shapes(tables: Collection[Table]) -> Iterator[tuple[str, Shape]]:
+    """Yields the columns, and the fields at any depth, with their shapes."""
+    for table in tables:
+        yield from ((column, shape) for column in table.columns.values() for shape in table.shapes_of(column))
+        for each in table.formats:
+            yield from (field for shape in each.shape.reachable(enters_tuples=True) for field in shape.fields.items())
+
+
+def _is_time(shape: Shape) -> bool:
+    return any(each.kind == TIME for each in shape.members)
+
+
+def _table_openings(words: Words) -> set[int]:
+    """Returns the positions of the parentheses in which a subquery is a table, after which no collation can stand."""
+    found, clauses = set[int](), [""]
+    for at, word in enumerate(words.all):
+        before = words[at - 1]
+        if word == "(":
+            is_source = clauses[-1] == "from" and before in ("from", "join", ",", "(") and words[at - 2] != "distinct"
+            if is_source or before in ("in", "exists", "as", "materialized"):
+                found.add(at)
+            clauses.append("from" if is_source else "")
+        elif word == ")" and len(clauses) > 1:
+            clauses.pop()
+        elif word in _CLAUSES and (word, before) != ("from", "distinct"):
+            clauses[-1] = word
+    return found

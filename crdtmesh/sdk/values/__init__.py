@@ -1,0 +1,1 @@
+"""Checks and converts JSON values by their annotations. Knows nothing of actors."""

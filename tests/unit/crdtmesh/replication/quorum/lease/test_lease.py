@@ -1,0 +1,155 @@
+"""The lease: when a node is current, what it may do without a majority, and the voters' median clock."""
+
+import pytest
+
+from crdtmesh.replication.quorum.lease.lease import LeaseState
+from crdtmesh.replication.quorum.lease.voter_clock import READING_NS, WAKING_NS, VoterClock
+from tests.unit.crdtmesh.replication.mesh import LIST, Mesh, add
+from tests.unit.crdtmesh.replication.quorum.coordinator.test_writes import cut, voting
+
+YEAR_MS = 365 * 24 * 3_600_000
+NOW_MS = 1_700_000_000_000
+
+
+def holding(names: str) -> Mesh:
+    mesh = voting(names)
+    for name in names:
+        mesh[name].replica.lease.hold(is_held=True, now_ns=mesh.now_ns)
+    run(mesh, 1)
+    return mesh
+
+
+def run(mesh: Mesh, seconds: int) -> None:
+    for _ in range(2 * seconds):
+        mesh.advance(0.5)
+        mesh.drain()
+
+
+def states(mesh: Mesh) -> list[LeaseState]:
+    return [node.replica.lease.state for node in mesh.nodes.values()]
+
+
+def test_single_voter_is_always_current() -> None:
+    mesh = holding("a")
+    run(mesh, 20)
+    assert [LeaseState.CURRENT] == states(mesh)
+
+
+def test_minority_waits_for_the_grace_period_and_is_then_isolated() -> None:
+    mesh = holding("abc")
+    assert [LeaseState.CURRENT] * 3 == states(mesh)
+    cut(mesh, "a", "bc")
+    run(mesh, 11)
+    assert [LeaseState.WAITING, LeaseState.CURRENT, LeaseState.CURRENT] == states(mesh)
+    run(mesh, 2)
+    assert [LeaseState.ISOLATED, LeaseState.CURRENT, LeaseState.CURRENT] == states(mesh)
+
+
+def test_grace_period_begins_only_after_an_outage_of_the_store() -> None:
+    mesh = holding("abc")
+    cut(mesh, "a", "bc")
+    mesh["a"].replica.lease.suspend(is_suspended=True)
+    run(mesh, 30)
+    assert LeaseState.WAITING is states(mesh)[0]
+    mesh["a"].replica.lease.suspend(is_suspended=False)
+    run(mesh, 9)
+    assert LeaseState.WAITING is states(mesh)[0]
+    run(mesh, 2)
+    assert LeaseState.ISOLATED is states(mesh)[0]
+
+
+def test_sole_voter_has_no_lease_during_an_outage_of_its_store() -> None:
+    mesh = holding("a")
+    for is_suspended, expected in ((True, LeaseState.WAITING), (False, LeaseState.CURRENT)):
+        mesh["a"].replica.lease.suspend(is_suspended=is_suspended)
+        run(mesh, 1)
+        assert [expected] == states(mesh)
+
+
+def test_each_of_two_voters_survives_the_other() -> None:
+    mesh = holding("ab")
+    cut(mesh, "a", "b")
+    run(mesh, 13)
+    assert [LeaseState.SURVIVOR] * 2 == states(mesh)
+
+
+def test_returning_node_is_current_only_once_it_has_the_events_that_it_missed() -> None:
+    mesh = holding("abc")
+    cut(mesh, "a", "bc")
+    run(mesh, 3)
+    mesh.update("b", LIST, add("milk"))
+    mesh.drain()
+    mesh.connect("a", "b")
+    lease = mesh["a"].replica.lease
+    for _ in range(100):
+        for name, node in mesh.nodes.items():
+            node.flush()
+            node.sync()
+            for message in mesh.take_sent(name):
+                mesh.deliver(name, message)
+                assert lease.state is not LeaseState.CURRENT or mesh.value("a", LIST)
+        mesh.advance(0.05)
+    assert lease.state is LeaseState.CURRENT
+
+
+def test_grace_period_starts_when_a_paused_node_resumes() -> None:
+    mesh = holding("abc")
+    mesh.advance(60)
+    assert [LeaseState.WAITING] * 3 == states(mesh)
+    run(mesh, 1)
+    assert [LeaseState.CURRENT] * 3 == states(mesh)
+
+
+def test_voter_on_an_empty_disk_does_not_complete_a_majority() -> None:
+    mesh = holding("abc")
+    cut(mesh, "c", "ab")
+    mesh.restart("b", keep_disk=False)
+    cut(mesh, "c", "b")
+    mesh.connect("a", "b")
+    run(mesh, 5)
+    assert mesh["a"].replica.lease.state is LeaseState.WAITING
+
+
+def clock_with(**readings: int) -> VoterClock:
+    clock = VoterClock()
+    for voter, wall_ms in readings.items():
+        clock.record(voter, wall_ms, now_ns=0)
+    clock.follow(readings, is_voter=True, now_ns=0)
+    return clock
+
+
+def test_median_ignores_one_wrong_clock_of_three() -> None:
+    assert NOW_MS + 1_000 == clock_with(b=NOW_MS, c=NOW_MS).median_ms(1_000_000_000, NOW_MS + YEAR_MS)
+    assert NOW_MS == clock_with(b=NOW_MS + YEAR_MS, c=NOW_MS).median_ms(0, NOW_MS)
+
+
+def test_median_of_two_ignores_the_clock_that_jumped() -> None:
+    clock = clock_with(b=NOW_MS)
+    assert [NOW_MS] * 3 == [clock.median_ms(0, NOW_MS + jump_ms) for jump_ms in (0, YEAR_MS, -YEAR_MS)]
+
+
+def test_own_clock_decides_once_the_readings_have_expired() -> None:
+    assert YEAR_MS == clock_with(b=NOW_MS, c=NOW_MS).median_ms(READING_NS, YEAR_MS)
+
+
+def test_delay_counts_from_the_own_clock_if_no_voter_answers_after_a_step():
+    clock = clock_with(b=NOW_MS, c=NOW_MS)
+    clock.slept(0, now_ns=0)
+    assert clock.delay_start_ms(0, NOW_MS + YEAR_MS) is None
+    assert NOW_MS + YEAR_MS == clock.delay_start_ms(WAKING_NS, NOW_MS + YEAR_MS)
+    assert NOW_MS + 2_000 == clock.median_ms(WAKING_NS, NOW_MS + YEAR_MS)
+
+
+@pytest.mark.parametrize("true_ms", [NOW_MS, NOW_MS + YEAR_MS], ids=["wrong clock", "paused"])
+def test_first_new_reading_after_a_step_decides_from_when_a_delay_counts(true_ms):
+    clock = clock_with(b=NOW_MS, c=NOW_MS, d=NOW_MS, e=NOW_MS)
+    clock.slept(0, now_ns=0)
+    clock.record("b", true_ms, now_ns=1)
+    clock.follow("bcde", is_voter=True, now_ns=1)
+    assert true_ms == clock.delay_start_ms(1, NOW_MS + YEAR_MS)
+
+
+def test_delay_needs_no_new_reading_after_a_suspend_of_known_length():
+    clock = clock_with(b=NOW_MS, c=NOW_MS)
+    clock.slept(YEAR_MS * 1_000_000, now_ns=0)
+    assert NOW_MS + YEAR_MS == clock.delay_start_ms(0, NOW_MS + YEAR_MS)
