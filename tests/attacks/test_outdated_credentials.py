@@ -19,7 +19,7 @@ from crdtmesh.node.background import end_task
 from crdtmesh.node.security import renewer
 from crdtmesh.node.security.certificate_file import install_fallback
 from crdtmesh.wire.gen.crdtmesh.v1.tickets_pb2 import IssueTicketRequest
-from tests.attacks.test_trust import DAY_S, Shop, ask_renewal, days_ago, over_tls
+from tests.attacks.trust_helpers import DAY_S, Shop, ask_renewal, days_ago, over_tls
 
 SCANNER = Name("shop", "client", "scanner")
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from tests.e2e.deployment.test_container import instruction, settings
+from tests.e2e.deployment.container_helpers import instruction, settings
 from tests.kubernetes.control_plane import ROOT
 
 

@@ -16,7 +16,7 @@ from crdtmesh.sdk import Client, Context, RetryAfter, System, YDocument, action,
 from crdtmesh.testing import ActorTestKit, simulated
 from tests.e2e import cli
 from tests.e2e.conftest import hosted, nodes
-from tests.e2e.deployment.test_embedded import data, end_server, start_server
+from tests.e2e.deployment.embedded_helpers import data, end_server, start_server
 
 __all__ = ["data", "nodes", "start_server"]
 

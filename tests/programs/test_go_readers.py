@@ -3,7 +3,7 @@
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from tests.e2e.conftest import nodes
-from tests.programs.test_sdk_values import served
+from tests.programs.sdk_values_helpers import served
 from tests.sdks.programs import make_go_module
 from tests.sdks.toolchains import require, run
 

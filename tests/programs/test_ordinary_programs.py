@@ -37,7 +37,7 @@ from crdtmesh.sdk import (
 )
 from crdtmesh.testing import ActorTestKit, check_actor
 from tests.e2e.cli import crdtmesh, eventually
-from tests.e2e.cluster.test_remote_systems import founded
+from tests.e2e.cluster.remote_systems_helpers import founded
 from tests.e2e.conftest import hosted, linked, nodes
 from tests.e2e.sites import local
 from tests.e2e.watch import status

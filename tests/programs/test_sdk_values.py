@@ -1,13 +1,12 @@
 """Ordinary Go and TypeScript programs that meet the changes to values. They pass on the previous release too."""
 
-import asyncio
-import contextlib
 import shutil
 
 import pytest
 
-from crdtmesh.sdk import CallError, Client
+from crdtmesh.sdk import CallError
 from tests.e2e.conftest import nodes
+from tests.programs.sdk_values_helpers import served
 from tests.sdks.programs import TYPESCRIPT, make_go_module
 from tests.sdks.toolchains import require, run
 
@@ -83,19 +82,6 @@ const desk = actor('desk', Stateless, {
 await connect({ addresses: process.argv[2] }).serve('shop', last, desk)
 console.log('serving')
 """
-
-
-@contextlib.asynccontextmanager
-async def served(nodes, *command):
-    node = await nodes.start("north")
-    host = await asyncio.create_subprocess_exec(*command, node.grpc, stdout=asyncio.subprocess.PIPE)
-    try:
-        async with asyncio.timeout(120), Client(node.grpc) as client:
-            assert b"serving\n" == await host.stdout.readline()
-            yield client
-    finally:
-        host.kill()
-        await host.wait()
 
 
 async def directly_forwarded_and_as_job(client, argument):

@@ -22,8 +22,8 @@ from crdtmesh.replication.state.entries.events import EntryName
 from crdtmesh.replication.state.shards.shard import Shard
 from crdtmesh.testing.checks import converge
 from tests.property import specifications_maps as maps
+from tests.property.crdt_specifications_helpers import FIRST_OPERATIONS, MIXED_MAPS
 from tests.property.strategies import OPERATIONS, REPLICA_IDS
-from tests.property.test_crdt_specifications import FIRST_OPERATIONS, MIXED_MAPS
 
 MAPS = {"ORMap": MIXED_MAPS.or_map, "RWMap": MIXED_MAPS.rw_map, "UWMap": MIXED_MAPS.uw_map}
 NOT_IN_UW = {*maps.SUMS, "Text"}

@@ -15,7 +15,7 @@ from gossip.outputs import StreamId
 from gossip.packets import PacketLayers, add_crc
 from gossip.security import Keyring
 from gossip.swim import Swim
-from tests.property.test_gossip_codec import datagram_messages, mutations
+from tests.property.gossip_codec_helpers import datagram_messages, mutations
 from tests.unit.gossip.harness import World, present
 
 SECOND = 1_000_000_000

@@ -17,7 +17,7 @@ from tests.unit.crdtmesh.runtime.durable.projections.projection_host import (
     applied,
     emit,
 )
-from tests.unit.crdtmesh.runtime.durable.projections.test_projections import SALES, carts
+from tests.unit.crdtmesh.runtime.durable.projections.projections_helpers import SALES, carts
 from tests.unit.crdtmesh.runtime.mesh import ECHO, definition
 
 ALWAYS = 1_000

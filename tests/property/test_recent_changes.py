@@ -13,8 +13,9 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.shards import recent_changes
 from crdtmesh.replication.state.shards.recent_changes import RecentChanges
 from crdtmesh.replication.state.shards.shard import Shard
+from tests.property.replication_differences_helpers import EXAMPLES
+from tests.property.shards import events_of
 from tests.property.strategies import worlds
-from tests.property.test_replication_differences import EXAMPLES, events_of
 
 
 @pytest.mark.parametrize("name", registry.names())

@@ -10,10 +10,9 @@ from crdtmesh.crdts import registry
 from crdtmesh.replication import messages
 from crdtmesh.replication.anti_entropy.repair_session import RepairSession
 from crdtmesh.replication.state.entries.unknown_types import canonical
+from tests.property.replication_differences_helpers import EXAMPLES
 from tests.property.shards import events_of, shard_of
 from tests.property.strategies import worlds
-
-EXAMPLES = settings.get_profile(settings.get_current_profile_name()).max_examples
 
 
 @pytest.mark.parametrize("name", registry.names())

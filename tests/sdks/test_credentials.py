@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.conftest import Nodes
-from tests.e2e.security.test_endpoints import Guarded
+from tests.e2e.security.endpoints_helpers import Guarded
 from tests.sdks.driver import Program, run_case
 from tests.sdks.programs import build_go, copy_typescript
 from tests.sdks.toolchains import require

@@ -8,7 +8,7 @@ from crdtmesh.node.data.storage import NodeStorage
 from crdtmesh.node.data.store_access import sql_options
 from crdtmesh.node.rights.own_rights import begin_run, has_run
 from crdtmesh.persistence.store_files import DATABASE_NAME
-from tests.unit.crdtmesh.node.data.test_storage import opened
+from tests.unit.crdtmesh.node.data.storage_helpers import opened
 
 
 async def run(config, replica_id):

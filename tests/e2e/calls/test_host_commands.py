@@ -12,7 +12,7 @@ import pytest
 from crdtmesh.errors import StartError
 from crdtmesh.node.actors.command_host import CommandHost
 from crdtmesh.sdk import CallError, Client
-from tests.e2e.calls.test_releases import get, warning
+from tests.e2e.calls.releases_helpers import get, warning
 from tests.e2e.cli import eventually
 from tests.e2e.watch import have_ended, status
 

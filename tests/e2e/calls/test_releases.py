@@ -1,11 +1,10 @@
 """Checking, deploying and rolling back a release, and a release that fails."""
 
 import asyncio
-import contextlib
-import http.client
 import json
 
 from crdtmesh.sdk import Client
+from tests.e2e.calls.releases_helpers import get, warning
 from tests.e2e.cli import crdtmesh, eventually
 from tests.e2e.releases import deploy, named
 from tests.e2e.watch import status
@@ -16,17 +15,6 @@ async def check(node, release):
     ran = await crdtmesh("actors", "check", named(release), "--format", "json", endpoint=node.grpc)
     assert ran.out, ran.err
     return ran.code, {(each["problem"], each["actor"]) for each in json.loads(ran.out)["findings"]}
-
-
-def get(node, path):
-    with contextlib.closing(http.client.HTTPConnection(node.http, timeout=30)) as connection:
-        connection.request("GET", path)
-        response = connection.getresponse()
-        return response.status, response.read().decode()
-
-
-async def warning(node, text):
-    return any(text in each for each in (await status(node)).warnings)
 
 
 async def test_renamed_actor_keeps_its_data_and_the_check_predicts_what_a_rollback_cannot_read(nodes):

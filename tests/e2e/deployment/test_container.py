@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import json
 import os
-import re
 import shutil
 import signal
 import subprocess
@@ -21,6 +20,7 @@ from typing import Any, Final
 
 import pytest
 
+from tests.e2e.deployment.container_helpers import ROOT, instruction, settings
 from tests.e2e.spawn_operator import VARIABLES
 
 pytestmark = [
@@ -28,8 +28,6 @@ pytestmark = [
     pytest.mark.skipif(not shutil.which("tini") or not shutil.which("unshare"), reason="needs tini and unshare"),
 ]
 
-ROOT: Final = Path(__file__).parents[3]
-CONTAINERFILE: Final = (ROOT / "deploy" / "Containerfile").read_text().replace("\\\n", "")
 
 IS_ROOT: Final = os.geteuid() == 0
 # A separate network namespace with one address, like a pod's.
@@ -38,26 +36,6 @@ OWN_NETWORK: Final = (
     " && ip link set wire up && ip link set eth0 up"
 )
 IPV4, IPV6 = "10.9.0.2/24", "fd09::2/64 nodad"
-
-
-def instruction(name: str) -> list[str]:
-    """Returns the arguments of ENTRYPOINT or CMD, with the start script's path in this checkout."""
-    (words,) = re.findall(rf"^{name} (\[.*\])$", CONTAINERFILE, re.MULTILINE)
-    start = str(ROOT / "deploy" / "container" / "start")
-    return [start if word == "crdtmesh-start" else word for word in json.loads(words)]
-
-
-def settings(target: str) -> dict[str, str]:
-    """Returns the node settings of a Containerfile target."""
-    found: dict[str, dict[str, str]] = {}
-    stage = ""
-    for line in CONTAINERFILE.splitlines():
-        if from_ := re.fullmatch(r"FROM (\S+) AS (\S+)", line):
-            stage = from_[2]
-            found[stage] = dict(found.get(from_[1], {}))
-        elif line.startswith("ENV "):
-            found[stage] |= dict(re.findall(r"(CRDTMESH_\w+)=(\S+)", line))
-    return found[target]
 
 
 class Container:

@@ -9,28 +9,28 @@ import os
 import re
 import resource
 import signal
-import socket
 import subprocess
 import sys
 import time
-from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
-import pytest_asyncio
 
 import crdtmesh
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.embedding.mesh import Embedded
 from crdtmesh.embedding.program import Program
 from crdtmesh.errors import ConfigError, StartError
-from crdtmesh.node.data.users_socket import read_hello, users_socket_of
+from crdtmesh.node.data.users_socket import users_socket_of
 from crdtmesh.persistence.store_files import DATABASE_NAME
 from crdtmesh.sdk import Client, Context, PNCounter, System, action
 from crdtmesh.sdk.transport.unary import STREAMED_FROM
 from crdtmesh.trial.local_node import LocalNode
 from tests.e2e.cli import eventually
+from tests.e2e.deployment.embedded_helpers import data, end_node, end_server, pid_of, start_server
 from tests.e2e.machine import Machine
+
+__all__ = ["data", "start_server"]
 
 pytestmark = pytest.mark.e2e
 
@@ -90,19 +90,6 @@ class Door:
         return int(ctx.state.value)
 
 
-@pytest_asyncio.fixture
-async def data(tmp_path: Path) -> AsyncIterator[Path]:
-    """A data directory whose node is ended with the test."""
-    yield tmp_path / "home"
-    await end_node(tmp_path / "home")
-
-
-async def end_node(data: Path) -> None:
-    if (pid := pid_of(data)) is not None:
-        os.kill(pid, signal.SIGTERM)
-        await eventually(lambda: asyncio.sleep(0, pid_of(data) is None))
-
-
 def _is_running(pid: int) -> bool:
     """Returns False once a node that this process has started is reaped, and so has closed all its files.
 
@@ -113,18 +100,6 @@ def _is_running(pid: int) -> bool:
     except ProcessLookupError:
         return False
     return True
-
-
-def pid_of(data: Path) -> int | None:
-    """Returns the embedded node's process id, or None if it is not running."""
-    with socket.socket(socket.AF_UNIX) as connection:
-        if connection.connect_ex(os.fspath(users_socket_of(data))):
-            return None
-        try:
-            hello = read_hello(connection)
-        except OSError:
-            return None
-        return None if hello is None else hello.pid
 
 
 async def started_worker(data: Path) -> asyncio.subprocess.Process:
@@ -428,54 +403,6 @@ async def test_only_a_program_with_changed_code_that_loads_replaces_the_host(
         monkeypatch.syspath_prepend(write_release(tmp_path / "release-2", "97"))
         price, _ = await run_program()
         assert 97 == price
-
-
-ACCOUNT = """
-import os
-from crdtmesh.sdk import System, action
-
-system = System("shop")
-
-@system.actor("bank")
-class Bank:
-    @action
-    def account(self, ctx):
-        return {release}, os.environ["ACCOUNT"]
-"""
-
-SERVER = """
-import sys, crdtmesh
-with crdtmesh.embedded("home", data_dir=sys.argv[1], actors="bank:system"):
-    print(flush=True)
-    sys.stdin.read()
-"""
-
-
-@pytest_asyncio.fixture
-async def start_server(data: Path, tmp_path: Path):
-    """Writes a release of the actors, and starts a program for it that stays attached until its input is closed."""
-    started = []
-
-    async def start(folder: str, release: object, account: str, on_import: str = "") -> asyncio.subprocess.Process:
-        (tmp_path / folder).mkdir(exist_ok=True)
-        (tmp_path / folder / "bank.py").write_text(ACCOUNT.format(release=release) + on_import)
-        pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
-        process = await asyncio.create_subprocess_exec(
-            sys.executable, "-c", SERVER, data, cwd=tmp_path / folder, env={**os.environ, "ACCOUNT": account}, **pipes
-        )
-        started.append(process)
-        await process.stdout.readline()
-        return process
-
-    yield start
-    for process in started:
-        await end_server(process)
-
-
-async def end_server(process: asyncio.subprocess.Process) -> bytes:
-    """Returns what the program has logged."""
-    process.stdin.close()
-    return (await process.communicate())[1]
 
 
 async def test_longest_attached_program_with_actors_decides_the_host(data: Path, start_server) -> None:

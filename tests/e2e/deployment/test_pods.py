@@ -13,6 +13,7 @@ from aiohttp import ClientError, ClientSession
 
 from crdtmesh.sdk import Client
 from tests.e2e.cli import eventually
+from tests.e2e.deployment.pods_helpers import pass_on
 from tests.e2e.machine import SCRIPT, Machine
 
 START = Path(__file__).parents[3] / "deploy" / "container" / "start"
@@ -113,14 +114,6 @@ class Pods:
             with contextlib.suppress(ProcessLookupError):
                 process.kill()
             await process.communicate()
-
-
-async def pass_on(source: asyncio.StreamReader, target: asyncio.StreamWriter) -> None:
-    """Copies one direction of a connection. When it ends, the other direction ends too."""
-    with contextlib.closing(target), contextlib.suppress(ConnectionError):
-        while data := await source.read(1 << 16):
-            target.write(data)
-            await target.drain()
 
 
 @pytest.fixture

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import json
-from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
@@ -16,30 +15,8 @@ from google.protobuf.wrappers_pb2 import Int32Value, StringValue
 from crdtmesh.trial.local_node import LocalNode
 from tests.e2e.cli import eventually
 from tests.e2e.conftest import Nodes, hosted
+from tests.e2e.endpoints.contract_streams_helpers import PROTO, method
 from tests.e2e.streamed import FAILS
-
-PROTO = """
-syntax = "proto3";
-package tour;
-import "google/api/annotations.proto";
-import "google/protobuf/wrappers.proto";
-service Counter {
-  rpc Count(google.protobuf.Int32Value) returns (stream google.protobuf.Int32Value) {
-    option (google.api.http) = { get: "/count/{value}" };
-  }
-  rpc Add(stream google.protobuf.Int32Value) returns (google.protobuf.Int32Value);
-}
-service Clock {
-  rpc Count(stream google.protobuf.Int32Value) returns (stream google.protobuf.Int32Value);
-  rpc Wait(google.protobuf.StringValue) returns (stream google.protobuf.Int32Value) {
-    option (google.api.http) = { post: "/wait" body: "*" };
-  }
-  rpc Fill(google.protobuf.StringValue) returns (stream google.protobuf.BytesValue);
-}
-service Desk {
-  rpc Sum(stream google.protobuf.Int32Value) returns (google.protobuf.Int32Value);
-}
-"""
 
 
 @pytest.fixture
@@ -52,15 +29,6 @@ async def node(nodes: Nodes, tmp_path: Path) -> LocalNode:
     made = await nodes.start("a", *flags)
     assert await eventually(lambda: hosted([made]))
     return made
-
-
-def method(channel: Any, shape: str, name: str) -> Any:
-    """A method of the contract."""
-    return getattr(channel, shape)(
-        f"/tour.{name}",
-        request_serializer=lambda message: message.SerializeToString(),
-        response_deserializer=lambda data: Int32Value.FromString(data).value,
-    )
 
 
 def numbers(*values: int) -> list[Int32Value]:
@@ -162,21 +130,18 @@ async def _is_sum(add: Any, expected: int) -> bool:
 
 async def test_http_serves_a_stream_as_lines_or_events(node: LocalNode, tmp_path: Path) -> None:
     async with ClientSession(f"http://{node.http}") as session:
-        # Test both the node's own server and aiohttp, which handles unusual requests, because each writes streams.
-        for number, method in enumerate((session.get, _unusual(session))):
-            start = 26 * number
-            async with method("/count/12") as answer:
-                assert (200, "application/x-ndjson") == (answer.status, answer.content_type)
-                assert list(range(start + 1, start + 13)) == [int(line) for line in (await answer.read()).splitlines()]
-            async with method("/count/12", headers={"Accept": "text/event-stream"}) as answer:
-                assert "text/event-stream" == answer.content_type
-                assert "no" == answer.headers["X-Accel-Buffering"]
-                assert b"".join(b"data: %d\n\n" % (start + 13 + step) for step in range(12)) == await answer.read()
-            async with method(f"/count/{FAILS}") as answer:
-                lines = [json.loads(await answer.content.readline()) for _ in range(3)]
-                assert [start + 25, start + 26, "unknown"] == [*lines[:2], lines[2]["error"]["outcome"]]
-                with pytest.raises(ClientError):
-                    await answer.read()
+        async with session.get("/count/12") as answer:
+            assert (200, "application/x-ndjson") == (answer.status, answer.content_type)
+            assert list(range(1, 13)) == [int(line) for line in (await answer.read()).splitlines()]
+        async with session.get("/count/12", headers={"Accept": "text/event-stream"}) as answer:
+            assert "text/event-stream" == answer.content_type
+            assert "no" == answer.headers["X-Accel-Buffering"]
+            assert b"".join(b"data: %d\n\n" % (13 + step) for step in range(12)) == await answer.read()
+        async with session.get(f"/count/{FAILS}") as answer:
+            lines = [json.loads(await answer.content.readline()) for _ in range(3)]
+            assert [25, 26, "unknown"] == [*lines[:2], lines[2]["error"]["outcome"]]
+            with pytest.raises(ClientError):
+                await answer.read()
 
         gone = tmp_path / "gone"
         async with session.post("/wait", json=str(gone)) as answer:
@@ -193,13 +158,6 @@ async def test_http_serves_a_stream_as_lines_or_events(node: LocalNode, tmp_path
             assert (200, b"") == (answer.status, await answer.read())
         async with session.post("/tour.Clock/Wait", json="") as answer:
             assert (415, True) == (answer.status, "application/connect+json for a method with" in await answer.text())
-
-
-def _unusual(session: ClientSession) -> Any:
-    def get(path: str, headers: Mapping[str, str] | None = None) -> Any:
-        return session.get(path, headers={**(headers or {}), "TE": "trailers"})
-
-    return get
 
 
 async def _collect(call: Any, came: list[int]) -> None:

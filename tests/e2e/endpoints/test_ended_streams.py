@@ -20,7 +20,7 @@ from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, actors_pb2_grpc, shortcuts
 from tests.e2e.census_node import CENSUS_VARIABLE
 from tests.e2e.cli import eventually
 from tests.e2e.conftest import hosted
-from tests.e2e.endpoints.test_contract_streams import PROTO, method
+from tests.e2e.endpoints.contract_streams_helpers import PROTO, method
 
 STREAMS = 3
 

@@ -17,7 +17,7 @@ from crdtmesh.sdk import Client
 from crdtmesh.trial.local_node import LocalNode
 from tests.e2e.cli import crdtmesh, eventually
 from tests.e2e.conftest import Nodes, hosted
-from tests.e2e.endpoints.test_contract_streams import PROTO
+from tests.e2e.endpoints.contract_streams_helpers import PROTO
 
 SHOP = "https://shop.example"
 

@@ -20,7 +20,7 @@ from crdtmesh.sdk import Client
 from crdtmesh.trial.local_node import LocalNode
 from tests.e2e.cli import eventually
 from tests.e2e.conftest import Nodes, hosted
-from tests.e2e.endpoints.test_contract_streams import PROTO
+from tests.e2e.endpoints.contract_streams_helpers import PROTO
 
 NGINX = shutil.which("nginx", path="/usr/sbin:/usr/local/sbin:/usr/bin:/bin") or ""
 PAGE = Path(__file__).parents[3] / "docs" / "operations/deploying.md"

@@ -18,7 +18,7 @@ from pathlib import Path
 import pytest
 
 from crdtmesh.trial.local_node import free_ports
-from tests.e2e.deployment.test_embedded import pid_of
+from tests.e2e.deployment.embedded_helpers import pid_of
 
 pytest.importorskip("fastapi")
 pytest.importorskip("uvicorn")

@@ -10,7 +10,7 @@ import pytest
 
 from tests.e2e.cli import eventually
 from tests.e2e.machine import Machine
-from tests.e2e.manual.test_guide import check
+from tests.e2e.manual.guide_helpers import check
 from tests.node_warnings import ABSENT_NODE, assert_no_warnings
 from tests.preconditions import require_multicast
 from tests.waits import HANG_S

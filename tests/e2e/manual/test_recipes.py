@@ -22,7 +22,7 @@ from crdtmesh.trial.local_node import LocalNode, free_ports
 from tests.e2e.cli import eventually
 from tests.e2e.conftest import Nodes, linked, voting
 from tests.e2e.machine import Machine
-from tests.e2e.manual.test_guide import PYTHON, STARTS, agree, commands, runnable
+from tests.e2e.manual.guide_helpers import PYTHON, STARTS, agree, commands, runnable
 from tests.sdks.toolchains import ROOT
 
 pytestmark = pytest.mark.e2e

@@ -7,7 +7,7 @@ import signal
 from pathlib import Path
 
 from tests.e2e.machine import SCRIPT, Machine
-from tests.e2e.manual.test_guide import DOCS, check, commands
+from tests.e2e.manual.guide_helpers import DOCS, check, commands
 from tests.node_warnings import ABSENT_NODE, assert_no_warnings
 
 PAGE = "getting-started/tutorial.md"

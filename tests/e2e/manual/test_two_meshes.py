@@ -11,7 +11,7 @@ import pytest
 from crdtmesh.sdk import Client
 from crdtmesh.trial.local_node import LocalNode
 from tests.e2e.cli import crdtmesh, eventually
-from tests.e2e.manual.test_guide import PYTHON
+from tests.e2e.manual.guide_helpers import PYTHON
 
 PAGE = Path(__file__).parents[3] / "docs" / "operations/sites.md"
 ORDERS = 300

@@ -15,7 +15,7 @@ from benchmarks.beside_pekko.rounds import Round, Series
 from benchmarks.beside_pekko.rows import QUICK, ROWS, Row, delays_ms, is_level
 from benchmarks.beside_pekko.settings import EARLIER, OURS, PEKKO_DEFAULT, PEKKO_TUNED, Setting
 from benchmarks.figures import pages, pekko_table
-from tests.unit.benchmarks.test_figures import RUN
+from tests.unit.benchmarks.figures_helpers import RUN
 
 SERIES = Series(OURS, "join", "abc", "a machine")
 

@@ -1,7 +1,6 @@
 """`make figures`: resuming, missing peers, and the rendered tables."""
 
 import dataclasses
-import json
 import shutil
 
 import pytest
@@ -10,19 +9,9 @@ from benchmarks.figures import __main__ as figures
 from benchmarks.figures import pages, results
 from benchmarks.figures.plan import STEPS, Step
 from benchmarks.key_value import PIPELINED
-from benchmarks.measures import Sample, compare
 from benchmarks.peers import Missing, Peer
 from benchmarks.processes import ROOT
-
-JOBS = compare(
-    bench="other_systems",
-    case="dramatiq_jobs",
-    concurrency=64,
-    base=("dramatiq", [Sample(rate=2000, cpu_us=400)]),
-    subject=("crdtmesh", [Sample(rate=12345, cpu_us=800)]),
-)
-JOBS = dataclasses.replace(JOBS, base_fixed_rate_p99_ms=30, fixed_rate_p99_ms=7.5)
-RUN = results.Run("dramatiq", "compiled", "abc", "a machine", {"dramatiq": "2.0"}, 1.0, [json.loads(JOBS.to_json())])
+from tests.unit.benchmarks.figures_helpers import RUN
 
 
 def block(name, runs):

@@ -16,9 +16,9 @@ from crdtmesh.runtime.definition import Kind
 from crdtmesh.runtime.errors import SpawnRefused
 from crdtmesh.runtime.routing.peer_requests import SILENT_MS
 from crdtmesh.wire.gen.spawn.actors import actor_pb2, protocol_pb2
-from tests.unit.crdtmesh.runtime.durable.messages.test_consumer_groups import consume, send
-from tests.unit.crdtmesh.runtime.durable.messages.test_durable_messages import SHOP, listening
-from tests.unit.crdtmesh.runtime.durable.messages.test_publishing import pair
+from tests.unit.crdtmesh.runtime.durable.messages.consumer_groups_helpers import consume, send
+from tests.unit.crdtmesh.runtime.durable.messages.durable_messages_helpers import SHOP, listening
+from tests.unit.crdtmesh.runtime.durable.messages.publishing_helpers import pair
 from tests.unit.crdtmesh.runtime.mesh import CALLER, SYSTEM, Node, definition, run
 
 

@@ -6,17 +6,14 @@ import asyncio
 import random
 import threading
 import time
-from collections.abc import Callable, Sequence
 
 import pytest
 
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.edge.grpc_api.actors.subscription import Subscription
-from crdtmesh.engine.engine import Engine
 from crdtmesh.engine.ports import CommitLost
 from crdtmesh.engine.watch_streams import WatchEnded, WatchStream
 from crdtmesh.links.frames import Channel
-from crdtmesh.persistence.base import Record
 from crdtmesh.replication.errors import TokenInvalid
 from crdtmesh.replication.levels import voters_key
 from crdtmesh.replication.offloaded_updates import OffloadedUpdate
@@ -29,53 +26,13 @@ from crdtmesh.replication.watch.watches import WatchRefused
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import ActorDefinition
 from crdtmesh.runtime.errors import ShuttingDown
-from crdtmesh.runtime.messages import STATE_CHANGED, ChannelMessage, ReplyColumns, TurnColumns, TurnEffects
-from crdtmesh.runtime.options import RuntimeOptions
-from crdtmesh.runtime.placement.placement import Placement
+from crdtmesh.runtime.messages import STATE_CHANGED, ChannelMessage, TurnColumns, TurnEffects
 from crdtmesh.runtime.runtime import Runtime
 from crdtmesh.runtime.topics.subscribers import Topic
 from crdtmesh.runtime.workflow import Route, RouteKind, Workflow
+from tests.unit.crdtmesh.engine.engine_helpers import KEY, Bench
 from tests.unit.crdtmesh.replication.mesh import after_load
 from tests.waits import HANG_S
-
-KEY = EntryKey("shops", "stock", "PNCounter")
-
-
-class Bench:
-    """An engine that records its writes, its messages and its replies."""
-
-    def __init__(self, clock_ns: Callable[[], int] = time.monotonic_ns) -> None:
-        replica = after_load(
-            Replica(ReplicationOptions(), node="a", replica_id=bytes(16), rng=random.Random(1), now_ns=0, wall_ms=1_000)
-        )
-        runtime = Runtime(
-            RuntimeOptions(),
-            placement=Placement("a", b"key"),
-            replica=replica,
-            encode_state=lambda name, value: repr(value).encode(),
-            now_ns=0,
-        )
-        self.written: list[int] = []
-        self.sent: list[tuple[str, Channel]] = []
-        self.takes = True
-        self.replies: list[tuple[int, str, bytes]] = []
-        self.failures: list[int] = []
-        self.engine = Engine(replica, runtime, write=self._write, send=self._send, clock_ns=clock_ns)
-
-    def deliver_replies(self, columns: ReplyColumns) -> None:
-        self.replies += zip(columns.ids, columns.type_urls, columns.payloads, strict=True)
-        self.failures += [failure.id for failure in columns.failures]
-
-    def update(self, amount: int, number: int = 1) -> None:
-        caller = self.engine.open_caller(self)
-        self.engine.woken().update(caller, number, Update(KEY, (Operation("increment", (amount,)),)))
-
-    def _write(self, seq: int, records: Sequence[Record]) -> None:
-        self.written.append(seq)
-
-    def _send(self, peer: str, channel: Channel, payload: bytes) -> bool:
-        self.sent.append((peer, channel))
-        return self.takes
 
 
 @pytest.fixture

@@ -17,9 +17,9 @@ from crdtmesh.node.voting import removals
 from crdtmesh.node.voting.removals import Removals
 from crdtmesh.node.voting.voters import Voters
 from crdtmesh.replication.levels import MAJORITY, MESH_SYSTEM, Level
-from tests.unit.crdtmesh.node.rights.test_counter_rights import engines
-from tests.unit.crdtmesh.node.rights.test_own_rights import enlist
-from tests.unit.crdtmesh.node.voting.test_removals import SECOND_NS, mesh, separate
+from tests.unit.crdtmesh.node.rights.counter_rights_helpers import engines
+from tests.unit.crdtmesh.node.rights.own_rights_helpers import enlist
+from tests.unit.crdtmesh.node.voting.removals_helpers import SECOND_NS, mesh, separate
 
 
 def voters_at(name: str, engine: Engine) -> Voters:

@@ -11,7 +11,7 @@ from crdtmesh.observability.metrics import VoterGauges
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.wire.gen.crdtmesh.v1.cluster_pb2 import MajorityStatus
 from tests.unit.crdtmesh.replication.mesh import Mesh, increment
-from tests.unit.crdtmesh.replication.quorum.coordinator.test_writes import voting
+from tests.unit.crdtmesh.replication.quorum.coordinator.writes_helpers import voting
 
 
 @pytest.mark.slow

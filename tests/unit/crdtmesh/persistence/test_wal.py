@@ -17,7 +17,7 @@ from crdtmesh.persistence.base import LogRecord
 from crdtmesh.persistence.errors import CorruptRecord
 from crdtmesh.persistence.sqlite import SqliteStore
 from crdtmesh.persistence.store_files import DATABASE_NAME, PAGE_SIZE_BYTES, read_meta
-from tests.unit.crdtmesh.persistence.test_sqlite import options
+from tests.unit.crdtmesh.persistence.sqlite_helpers import options
 
 FRAME = 24 + PAGE_SIZE_BYTES
 COMMITS = 6

@@ -22,7 +22,7 @@ from tests.unit.crdtmesh.replication.mesh import (
     kind_of,
     remove,
 )
-from tests.unit.crdtmesh.replication.quorum.coordinator.test_writes import told, voting
+from tests.unit.crdtmesh.replication.quorum.coordinator.writes_helpers import told, voting
 
 LINES = EntryKey("shop", "{order-7}/lines", "ORSet")
 TOTAL = EntryKey("shop", "{order-7}/total", "PNCounter")

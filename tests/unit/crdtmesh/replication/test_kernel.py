@@ -6,7 +6,7 @@ from crdtmesh.replication.levels import voters_key
 from crdtmesh.replication.options import SECOND_NS
 from crdtmesh.replication.task_kinds import BY_VOTER_LISTS, FlushStep
 from tests.unit.crdtmesh.replication.mesh import LIST, STOCK, Mesh, add, increment
-from tests.unit.crdtmesh.replication.quorum.coordinator.test_writes import voting
+from tests.unit.crdtmesh.replication.quorum.coordinator.writes_helpers import voting
 
 
 def due(mesh: Mesh) -> list[set[FlushStep]]:

@@ -6,7 +6,7 @@ from crdtmesh.runtime.hazards import Hazard, HazardMet
 from crdtmesh.runtime.messages import ONE_WAY_TIMEOUT_MS, TurnEffects
 from crdtmesh.runtime.standing.rules import Join
 from crdtmesh.runtime.workflow import Broadcast, Workflow
-from tests.unit.crdtmesh.runtime.durable.messages.test_durable_messages import SHOP, keeping
+from tests.unit.crdtmesh.runtime.durable.messages.durable_messages_helpers import SHOP, keeping
 from tests.unit.crdtmesh.runtime.mesh import ECHO, TYPE_URL
 
 

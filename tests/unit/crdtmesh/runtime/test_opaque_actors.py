@@ -14,6 +14,7 @@ from crdtmesh.runtime.events import StateConflict
 from crdtmesh.runtime.messages import CallExtra, StateUpdate, TurnEffects
 from crdtmesh.runtime.state.opaque_state import OpaqueState
 from tests.unit.crdtmesh.runtime.mesh import ECHO, SYSTEM, TYPE_URL, Host, Node, definition, deliver, link, unlink
+from tests.unit.crdtmesh.runtime.opaque_actors_helpers import alone
 
 TILL = ActorAddress(SYSTEM, "till")
 TILL_KEY = EntryKey(SYSTEM, "till", "LWWRegister")
@@ -30,13 +31,6 @@ def answer(host: Host, did: Any = ()) -> None:
     """Answers the only pending turn."""
     (turn,) = host.take()
     host.answer([(turn.number, TYPE_URL, b"done", did)], [])
-
-
-def alone() -> Node:
-    """Returns a node that is the only voter."""
-    node = Node()
-    node.enlist("a")
-    return node
 
 
 def voters(a: Node, b: Node) -> None:

@@ -21,8 +21,8 @@ from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallExtra, TurnEffects
 from crdtmesh.runtime.state.opaque_state import OpaqueState
 from crdtmesh.runtime.workflow import RouteKind
-from tests.unit.crdtmesh.runtime.durable.jobs.test_jobs import finish, submit
-from tests.unit.crdtmesh.runtime.effects.test_workflow_runner import (
+from tests.unit.crdtmesh.runtime.durable.jobs.jobs_helpers import finish, submit
+from tests.unit.crdtmesh.runtime.effects.workflow_runner_helpers import (
     ACTORS,
     NEXT,
     answer,

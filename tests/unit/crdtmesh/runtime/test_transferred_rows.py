@@ -19,11 +19,12 @@ from crdtmesh.runtime.definition import OPAQUE_TYPE
 from crdtmesh.runtime.registry.instances import _key as record_key
 from crdtmesh.runtime.registry.instances import registration_key
 from crdtmesh.runtime.state.linearizable_registers import current
-from tests.unit.crdtmesh.runtime.durable.expiry import test_instance_expiry as carts
+from tests.unit.crdtmesh.runtime.durable.expiry import instance_expiry_helpers as carts
 from tests.unit.crdtmesh.runtime.durable.helpers import restart
-from tests.unit.crdtmesh.runtime.durable.projections import test_changes as projections
+from tests.unit.crdtmesh.runtime.durable.projections import changes_helpers as projections
+from tests.unit.crdtmesh.runtime.durable.projections import projections_helpers as projected
 from tests.unit.crdtmesh.runtime.mesh import SYSTEM, Node, deliver, link
-from tests.unit.crdtmesh.runtime.state.test_linearizable_registers import SEAT
+from tests.unit.crdtmesh.runtime.state.linearizable_registers_helpers import SEAT
 
 
 @pytest.fixture(params=["small", pytest.param("large", marks=pytest.mark.slow)])
@@ -117,7 +118,7 @@ def test_concurrent_write_without_a_ballot_is_reproposed(transfer):
 
 
 def test_event_reaches_a_projection_that_was_hosted_before_the_transfer(transfer):
-    shop = projections.Shop(projections.agreeing(), projections.carts())
+    shop = projected.Shop(projected.agreeing(), projected.carts())
     shop.put("ann1")
     new = Node("b", is_new=True)
     host = new.connect(projections.projection("count"))

@@ -10,8 +10,8 @@ from openapi_spec_validator import validate
 from crdtmesh.sdk.actors.schemas.json_schema import action_schemas
 from crdtmesh.sdk.client.cluster import ActionSchema, ActorInfo
 from crdtmesh.ui import openapi
-from tests.unit.crdtmesh.sdk.actors.schemas.test_json_schema import system
-from tests.unit.crdtmesh.ui.test_api import api
+from tests.unit.crdtmesh.sdk.actors.schemas.json_schema_helpers import system
+from tests.unit.crdtmesh.ui.api_helpers import api
 
 SCHEMAS = tuple(
     ActionSchema(action=each.action, argument=each.argument, answer=each.answer, summary=each.summary)

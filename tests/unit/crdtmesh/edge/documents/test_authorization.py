@@ -14,7 +14,7 @@ from crdtmesh.edge.documents.presence_exchange import Name
 from crdtmesh.edge.policies import Policies, Policy
 from crdtmesh.identity.tickets import Right, Ticket, sign_ticket
 from crdtmesh.identity.tokens import TokenEntry, hash_of
-from tests.unit.crdtmesh.edge.http_api.test_guard import LOOPBACK, Socket
+from tests.unit.crdtmesh.edge.http_api.guard_helpers import LOOPBACK, Socket
 
 LETTER = Name("notes", "letter")
 PAGE = {"Origin": "http://localhost:5173"}

@@ -10,7 +10,7 @@ import pytest
 from crdtmesh.edge.documents import connection
 from crdtmesh.edge.documents.connection import QUEUED_BYTES_MAX, TRY_AGAIN, Connection, Wait
 from crdtmesh.edge.documents.frames import BINARY, CLOSE, PING, PONG, frame_of
-from tests.unit.crdtmesh.edge.documents.test_frames import masked, read
+from tests.unit.crdtmesh.edge.documents.frames_helpers import masked, read
 
 
 class Transport:

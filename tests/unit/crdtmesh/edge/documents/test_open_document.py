@@ -23,7 +23,7 @@ from crdtmesh.replication.watch.subscription import WatchBatch, WatchEvent, Watc
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallerId, CallFailure, ReplyColumns
 from tests.e2e.cli import eventually
-from tests.unit.crdtmesh.edge.documents.test_frames import read
+from tests.unit.crdtmesh.edge.documents.frames_helpers import read
 
 KEY = EntryKey("notes", "a", "YDocument")
 FAILED = CallFailure(1, ErrorCode.STORAGE_FAILED, Outcome.UNKNOWN, "the disk is full")

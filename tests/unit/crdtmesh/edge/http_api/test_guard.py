@@ -12,21 +12,7 @@ from crdtmesh.edge.access import PROXY_FIELDS, Access, current
 from crdtmesh.edge.access import Forbidden as Refused
 from crdtmesh.edge.http_api.guard import Forbidden, check_origin, enter, is_remote
 from crdtmesh.identity.tokens import TokenEntry, hash_of
-
-LOOPBACK = ("127.0.0.1", 9001)
-
-
-class Socket:
-    """A fake transport with a given local and peer address."""
-
-    def __init__(self, name: Any, peer: Any = None) -> None:
-        self._names = {"sockname": name, "peername": peer}
-
-    def get_extra_info(self, name: str, default: Any = None) -> Any:
-        return self._names.get(name, default)
-
-    def is_closing(self) -> bool:
-        return False
+from tests.unit.crdtmesh.edge.http_api.guard_helpers import LOOPBACK, Socket
 
 
 def check(host: str | None, *, origin: str | None = None, at: Any = LOOPBACK) -> None:

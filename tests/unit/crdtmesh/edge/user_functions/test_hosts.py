@@ -15,8 +15,8 @@ from crdtmesh.edge.user_functions.addresses import CallbackPolicy, Unresolved
 from crdtmesh.edge.user_functions.hosts import HttpHosts
 from crdtmesh.edge.user_functions.registrations import Registrations
 from crdtmesh.persistence.node_files import NodeFiles
-from tests.unit.crdtmesh.edge.user_functions.test_host import Engine, Function, until
-from tests.unit.crdtmesh.edge.user_functions.test_registrations import request
+from tests.unit.crdtmesh.edge.user_functions.host_helpers import Engine, Function, until
+from tests.unit.crdtmesh.edge.user_functions.registrations_helpers import request
 
 
 class Node(Engine):

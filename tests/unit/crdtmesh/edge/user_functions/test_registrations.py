@@ -5,17 +5,9 @@ import pytest
 
 from crdtmesh.edge.user_functions.registrations import SYSTEMS_MAX, Registrations
 from crdtmesh.persistence.node_files import HTTP_HOSTS, NodeFiles
-from crdtmesh.wire.gen.spawn.actors.protocol_pb2 import RegistrationRequest
+from tests.unit.crdtmesh.edge.user_functions.registrations_helpers import request
 
 WHERE = "127.0.0.1:8090"
-
-
-def request(system: str, **actions: str) -> RegistrationRequest:
-    made = RegistrationRequest()
-    made.actor_system.name = system
-    for actor, action in actions.items():
-        made.actor_system.registry.actors[actor].actions.add(name=action)
-    return made
 
 
 def read(folder: Path) -> dict[str, dict[str, dict[str, str]]]:

@@ -2,46 +2,12 @@
 
 import pytest
 
-from crdtmesh.edge.views.feed import TableFeed
 from crdtmesh.runtime.messages import TurnEffects
-from crdtmesh.runtime.state.history.rows import Row, ViewTable
 from crdtmesh.runtime.state.opaque_state import OpaqueState
+from tests.unit.crdtmesh.edge.views.feed_helpers import TABLE, Copy, projection, write
 from tests.unit.crdtmesh.runtime.cluster import TILL, Cluster
-from tests.unit.crdtmesh.runtime.durable.projections.test_projections import SALES, SALES_KEY, agreeing
+from tests.unit.crdtmesh.runtime.durable.projections.projections_helpers import SALES, SALES_KEY
 from tests.unit.crdtmesh.runtime.mesh import TYPE_URL, definition
-
-# The first byte of a state is its key.
-TABLE = ViewTable(frozenset({"View"}), "sku", lambda _, data: data[:1])
-
-
-class Copy:
-    """The rows that a node's query process holds."""
-
-    def __init__(self, node, actor, table=TABLE):
-        node.runtime.views.declare({actor: table})
-        self.feed = TableFeed(node.replica, actor)
-        node.runtime.views.on_change = self.feed.changed
-        self._rows = {}
-
-    def states(self):
-        while self.feed.has_changes:
-            is_cleared, rows = self.feed.take()
-            self._rows = {} if is_cleared else self._rows
-            for row in rows:
-                self._rows[row[0]] = Row(*row) if row[1:] else None
-        return [row.data for row in sorted(filter(None, self._rows.values()), key=lambda row: row.serial)]
-
-
-def write(node, host, actor, *states):
-    for state in states:
-        node.call(actor, "add")
-        (turn,) = host.take()
-        host.answer([(turn.number, TYPE_URL, b"", TurnEffects(state=OpaqueState("t", state)))], [])
-
-
-def projection():
-    node = agreeing()
-    return node, node.connect(definition(SALES, is_stateful=True))
 
 
 def test_states_are_upserted_by_key_whatever_the_clock_says():

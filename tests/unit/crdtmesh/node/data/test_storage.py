@@ -10,10 +10,10 @@ from crdtmesh.config.settings import NodeConfig
 from crdtmesh.errors import ConfigError
 from crdtmesh.identity.files import write_secret
 from crdtmesh.identity.keys import encode_keys, key_id
-from crdtmesh.node.cores import make_replica
 from crdtmesh.node.data.storage import NodeStorage
 from crdtmesh.node.data.store_access import DatabaseNote, storage_keys
 from crdtmesh.persistence.node_files import NEW_DISK, RUNS
+from tests.unit.crdtmesh.node.data.storage_helpers import opened
 
 KEY, OTHER = b"k" * 32, b"o" * 32
 DATABASE = "postgresql://mesh@127.0.0.1:1/mesh"
@@ -21,13 +21,6 @@ DATABASE = "postgresql://mesh@127.0.0.1:1/mesh"
 
 def config_in(folder, **settings):
     return NodeConfig(name="a", data_dir=folder / "data", identity_dir=folder / "identity", **settings)
-
-
-async def opened(config):
-    storage = NodeStorage(config)
-    await storage.open(lambda seq, error: None)
-    storage.load(make_replica(config))
-    return storage
 
 
 @pytest.mark.parametrize("name", [RUNS, NEW_DISK])

@@ -4,7 +4,7 @@ import pytest
 
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.node.rights.run_owners import DISKS_KEY, Disk, RunOwners, listing, read_disks
-from tests.unit.crdtmesh.node.rights.test_counter_rights import engines
+from tests.unit.crdtmesh.node.rights.counter_rights_helpers import engines
 
 OLD, LATER, NEW, OFFICE, UNLISTED = (f"{number:032x}" for number in range(1, 6))
 OFFICE_DISK = Disk("office", "o1", (OFFICE,))

@@ -15,9 +15,9 @@ from crdtmesh.node.rights.stranded_rights import StrandedRights
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.state.counter_shares import own_rights
 from crdtmesh.wire.gen.crdtmesh.v1.cluster_pb2 import ReclaimRequest, ReclaimResponse
-from tests.unit.crdtmesh.node.rights.test_counter_rights import KEY, change, engines
-from tests.unit.crdtmesh.node.rights.test_own_rights import enlist
-from tests.unit.crdtmesh.node.voting.test_removals import mesh, separate
+from tests.unit.crdtmesh.node.rights.counter_rights_helpers import KEY, change, engines
+from tests.unit.crdtmesh.node.rights.own_rights_helpers import enlist
+from tests.unit.crdtmesh.node.voting.removals_helpers import mesh, separate
 
 REMOVED, OFF, UNLISTED = "f1" * 16, "f2" * 16, "f3" * 16
 BREAD = KEY._replace(key="bread")

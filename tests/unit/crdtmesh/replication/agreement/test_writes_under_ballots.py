@@ -8,7 +8,7 @@ from crdtmesh.replication.options import SECOND_NS
 from crdtmesh.replication.outputs import LevelTimeout
 from crdtmesh.replication.quorum.coordinator.coordinator import WIDEN_PART
 from tests.unit.crdtmesh.replication.mesh import LEVEL_TIMEOUT_NS, PRICE, Mesh
-from tests.unit.crdtmesh.replication.quorum.coordinator.test_writes import cut, told, voting
+from tests.unit.crdtmesh.replication.quorum.coordinator.writes_helpers import cut, told, voting
 
 
 def price(value: int) -> Operation:

@@ -7,8 +7,8 @@ from crdtmesh.replication.levels import NON_VOTERS_KEY, voters_key
 from crdtmesh.replication.messages import Kind
 from crdtmesh.replication.options import ReplicationOptions
 from tests.unit.crdtmesh.replication.mesh import LIST, Mesh, add, kind_of, remove
-from tests.unit.crdtmesh.replication.quorum.coordinator.test_writes import cut
-from tests.unit.crdtmesh.replication.quorum.test_voter_lists import work
+from tests.unit.crdtmesh.replication.quorum.coordinator.writes_helpers import cut
+from tests.unit.crdtmesh.replication.quorum.voter_lists_helpers import work
 
 
 def start(mesh: Mesh, *names: str) -> None:

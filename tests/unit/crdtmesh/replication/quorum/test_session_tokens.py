@@ -11,7 +11,7 @@ from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import LevelTimeout
 from crdtmesh.replication.quorum.session_tokens import token_of
 from tests.unit.crdtmesh.replication.mesh import LIST, Mesh, add
-from tests.unit.crdtmesh.replication.quorum.coordinator.test_writes import told
+from tests.unit.crdtmesh.replication.quorum.coordinator.writes_helpers import told
 
 
 def await_token(mesh: Mesh, name: str, token: bytes, ticket: str) -> None:

@@ -6,7 +6,7 @@ from crdtmesh.replication.messages import Kind
 from crdtmesh.replication.options import SECOND_NS
 from crdtmesh.replication.outputs import LevelTimeout, ReadAt
 from tests.unit.crdtmesh.replication.mesh import STOCK, increment, kind_of
-from tests.unit.crdtmesh.replication.quorum.coordinator.test_writes import cut, voting
+from tests.unit.crdtmesh.replication.quorum.coordinator.writes_helpers import cut, voting
 
 
 def test_handoff_is_preempted_by_the_next_handoff() -> None:

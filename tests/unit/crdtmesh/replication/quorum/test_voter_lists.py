@@ -14,16 +14,9 @@ from crdtmesh.replication.outputs import SendTo
 from crdtmesh.replication.quorum import messages as lw
 from crdtmesh.replication.state.entries.events import EntryName
 from tests.unit.crdtmesh.replication.mesh import LIST, PRICE, Mesh, add, kind_of, remove
-from tests.unit.crdtmesh.replication.quorum.coordinator.test_reads import read_of
-from tests.unit.crdtmesh.replication.quorum.coordinator.test_writes import cut, told, voting
-
-
-def work(mesh: Mesh) -> None:
-    """Runs the mesh for a few seconds. Some nodes may be unlinked."""
-    for _ in range(6):
-        mesh.drain()
-        mesh.advance(0.6)
-    mesh.drain()
+from tests.unit.crdtmesh.replication.quorum.coordinator.reads_helpers import read_of
+from tests.unit.crdtmesh.replication.quorum.coordinator.writes_helpers import cut, told, voting
+from tests.unit.crdtmesh.replication.quorum.voter_lists_helpers import work
 
 
 def join(mesh: Mesh, *names: str) -> None:

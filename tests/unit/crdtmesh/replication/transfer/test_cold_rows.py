@@ -16,7 +16,7 @@ from crdtmesh.replication.state.entries.unknown_types import canonical
 from crdtmesh.replication.transfer import messages as shard_wire
 from crdtmesh.replication.update import Update
 from tests.unit.crdtmesh.replication.mesh import LIST, STOCK, Mesh, add, increment, remove
-from tests.unit.crdtmesh.replication.transfer.test_sender import until
+from tests.unit.crdtmesh.replication.transfer.sender_helpers import until
 
 ONE_SHARD = ReplicationOptions(shards=1)
 KEYS = [EntryKey("shop", f"key{number:03}", "ORSet") for number in range(100)]

@@ -8,7 +8,7 @@ from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.transfer.sender import OutgoingTransfer
 from tests.unit.crdtmesh.replication.mesh import STOCK, Mesh, add, increment, kind_of
-from tests.unit.crdtmesh.replication.transfer.test_sender import KEYS, until
+from tests.unit.crdtmesh.replication.transfer.sender_helpers import KEYS, until
 
 OTHER = EntryKey("till", "stock", "PNCounter")
 

@@ -12,41 +12,14 @@ from crdtmesh.replication import messages
 from crdtmesh.replication.anti_entropy.read_repair import entry_messages
 from crdtmesh.replication.levels import voters_key
 from crdtmesh.replication.options import SECOND_NS, ReplicationOptions
-from crdtmesh.replication.outputs import Changed, EntryKey, SendTo
+from crdtmesh.replication.outputs import Changed, EntryKey
 from crdtmesh.replication.state.shards.fingerprints import bucket_of
 from crdtmesh.replication.transfer.messages import read_stage
 from crdtmesh.replication.transfer.sender import OutgoingTransfer
 from tests.unit.crdtmesh.replication.mesh import LIST, STOCK, Mesh, add, increment, kind_of, remove
+from tests.unit.crdtmesh.replication.transfer.sender_helpers import KEYS, step, until
 
 ONE_SHARD = ReplicationOptions(shards=1)
-KEYS = [EntryKey("shop", f"key{number:03}", "ORSet") for number in range(200)]
-
-
-def step(mesh: Mesh, *, lost: frozenset[messages.Kind] = frozenset()) -> list[messages.Kind]:
-    """Delivers the messages in flight, except the `lost` kinds, and returns all their kinds in order."""
-    kinds = []
-    for name in list(mesh.nodes):
-        mesh[name].sync()
-        for message in mesh.take_sent(name):
-            kinds.append(kind_of(message))
-            if kinds[-1] not in lost:
-                mesh.deliver(name, message)
-    return kinds
-
-
-def until(mesh: Mesh, kind: messages.Kind) -> SendTo:
-    """Delivers messages until one of this kind is sent, and returns it undelivered. Later messages stay queued."""
-    for _ in range(100):
-        for name in list(mesh.nodes):
-            mesh[name].sync()
-            sent = mesh.take_sent(name)
-            for at, message in enumerate(sent):
-                if kind_of(message) is kind:
-                    mesh[name].sent = sent[at + 1 :]
-                    return message
-                mesh.deliver(name, message)
-        mesh.advance(0.1)
-    pytest.fail(f"no {kind.name} was sent")
 
 
 def test_peer_that_lacks_trimmed_events_gets_a_shard_transfer() -> None:

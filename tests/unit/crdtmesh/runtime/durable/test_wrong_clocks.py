@@ -10,11 +10,11 @@ from crdtmesh.runtime.durable.tasks.retry import TRANSIENT_DELAY_MS
 from crdtmesh.runtime.messages import CallExtra
 from crdtmesh.sdk.transport.times import scheduled_ms
 from crdtmesh.wire.gen.spawn.actors.protocol_pb2 import InvocationRequest
-from tests.unit.crdtmesh.runtime.durable.calls.test_kept_calls import asks, keeping
-from tests.unit.crdtmesh.runtime.durable.control.test_call_commands import asked
+from tests.unit.crdtmesh.runtime.durable.calls.kept_calls_helpers import asks, keeping
+from tests.unit.crdtmesh.runtime.durable.control.call_commands_helpers import asked
 from tests.unit.crdtmesh.runtime.durable.helpers import answer_all, later, restart
 from tests.unit.crdtmesh.runtime.durable.jobs.cluster import Cluster
-from tests.unit.crdtmesh.runtime.effects.test_workflow_runner import answer, effect, one, workflow
+from tests.unit.crdtmesh.runtime.effects.workflow_runner_helpers import answer, effect, one, workflow
 from tests.unit.crdtmesh.runtime.mesh import ECHO, STOCK, Node, definition, link, link_voters, run
 
 HOUR_MS = 3_600_000

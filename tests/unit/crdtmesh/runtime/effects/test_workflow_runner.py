@@ -10,56 +10,28 @@ from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.events import OneWayCallFailed
 from crdtmesh.runtime.messages import CallExtra, TurnEffects
 from crdtmesh.runtime.state.opaque_state import OpaqueState
-from crdtmesh.runtime.workflow import Broadcast, Invocation, Route, RouteKind, Workflow
+from crdtmesh.runtime.workflow import Broadcast, RouteKind
+from tests.unit.crdtmesh.runtime.effects.workflow_runner_helpers import (
+    ACTORS,
+    LAST,
+    NEXT,
+    answer,
+    effect,
+    one,
+    route,
+    workflow,
+)
 from tests.unit.crdtmesh.runtime.mesh import (
     ECHO,
     STOCK,
     STOCK_KEY,
     SYSTEM,
     TYPE_URL,
-    Host,
     Node,
-    SeenTurn,
     definition,
     deliver,
     link,
 )
-
-NEXT = ActorAddress(SYSTEM, "next")
-LAST = ActorAddress(SYSTEM, "last")
-ACTORS = (definition(ECHO), definition(NEXT), definition(LAST), definition(STOCK, "PNCounter"))
-
-
-def workflow(**parts: Any) -> Workflow:
-    return Workflow(**{"effects": (), "broadcast": None, "route": None, **parts})
-
-
-def route(kind: RouteKind, actor: ActorAddress) -> Workflow:
-    return workflow(route=Route(kind, actor.name, "echo", ()))
-
-
-def effect(actor: ActorAddress, payload: bytes = b"", **changes: Any) -> Invocation:
-    fields: dict[str, Any] = {
-        "actor": actor,
-        "action": "echo",
-        "type_url": TYPE_URL,
-        "payload": payload,
-        "is_async": True,
-        "caller": None,
-        "metadata": {},
-        "scheduled_ms": 0,
-        "templates": (),
-    }
-    return Invocation(**{**fields, **changes})
-
-
-def answer(host: Host, turn: SeenTurn, payload: bytes = b"", after: Workflow | None = None, did: Any = ()) -> None:
-    host.answer([(turn.number, TYPE_URL, payload, TurnEffects(did, None, after))], [])
-
-
-def one(host: Host) -> SeenTurn:
-    (turn,) = host.take()
-    return turn
 
 
 def test_pipe_gives_the_next_actor_the_answer_and_the_caller_its_reply() -> None:

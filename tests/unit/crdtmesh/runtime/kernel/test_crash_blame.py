@@ -10,8 +10,8 @@ from crdtmesh.runtime.durable.jobs.slots import Slots
 from crdtmesh.runtime.topics.consumers import Balancer
 from tests.unit.crdtmesh.runtime.durable.helpers import later
 from tests.unit.crdtmesh.runtime.durable.jobs.cluster import Cluster
-from tests.unit.crdtmesh.runtime.durable.messages.test_consumer_groups import send
-from tests.unit.crdtmesh.runtime.durable.messages.test_durable_messages import TOPIC
+from tests.unit.crdtmesh.runtime.durable.messages.consumer_groups_helpers import send
+from tests.unit.crdtmesh.runtime.durable.messages.durable_messages_helpers import TOPIC
 from tests.unit.crdtmesh.runtime.mesh import ECHO, TYPE_URL
 
 

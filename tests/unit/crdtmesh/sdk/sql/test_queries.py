@@ -1,11 +1,7 @@
 """What is known about a query before it runs: its tables, its warnings and its decimal results."""
 
-import contextlib
-import datetime as dt
 import json
 import sqlite3
-from dataclasses import dataclass
-from decimal import Decimal
 
 import pytest
 
@@ -15,46 +11,8 @@ from crdtmesh.common.sqlite_names import QUOTES_HINT
 from crdtmesh.sdk.entries.read_values import JsonState
 from crdtmesh.sdk.sql import queries
 from crdtmesh.sdk.sql.comparisons import without_annotations
-from crdtmesh.sdk.sql.tables import Tables
 from crdtmesh.sdk.stored_states.state_reader import StateReader
-
-
-@dataclass
-class Line:
-    sku: str
-    price: Decimal
-
-
-@dataclass
-class Bill:
-    code: str
-    stock: int
-    total: Decimal
-    at: dt.datetime
-    line: Line
-    taxes: dict[str, Decimal | int]
-    label: Decimal | str
-
-
-BILL = {
-    "code": "007",
-    "stock": 2,
-    "total": "-9.50",
-    "at": "2030-01-01T18:00:00-08:00",
-    "line": {"sku": "12", "price": "10.00"},
-    "taxes": {"vat": "1.10", "city": 2},
-    "label": "1.0",
-}
-
-
-@contextlib.contextmanager
-def bills(*changes, **options):
-    with contextlib.closing(sqlite3.connect(":memory:", isolation_level=None)) as database:
-        tables = Tables(database, **options)
-        tables.declare("bill", (), StateReader(Bill, "Bill").format, ["basket"])
-        for number, change in enumerate([{}, *changes]):
-            tables.put((entry_key(str(number), "bill"), "LWWRegister"), BILL | change)
-        yield tables
+from tests.unit.crdtmesh.sdk.sql.queries_helpers import BILL, Bill, bills
 
 
 def rows(tables, query):

@@ -25,7 +25,7 @@ from crdtmesh.sdk.transport.unary import call_error
 from crdtmesh.wire.framed import SHORTCUT_METADATA
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2 as pb
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2_grpc, shortcuts_pb2, shortcuts_pb2_grpc
-from tests.unit.crdtmesh.edge.http_api.test_server import Api
+from tests.unit.crdtmesh.edge.http_api.server_helpers import Api
 from tests.waits import HANG_S
 
 

@@ -20,7 +20,7 @@ from crdtmesh.runtime.state.linearizable_registers import current
 from crdtmesh.wire import values
 from crdtmesh.wire.gen.crdtmesh.v1 import state_pb2
 from simulations.world.edge import Aborted, EdgeContext
-from tests.unit.crdtmesh.node.voting.test_removals import SECOND_NS, mesh
+from tests.unit.crdtmesh.node.voting.removals_helpers import SECOND_NS, mesh
 
 SEAT = EntryKey("shops", "seat", "LWWRegister")
 LIST = EntryKey("shops", "list", "ORSet")

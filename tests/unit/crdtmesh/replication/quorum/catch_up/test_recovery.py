@@ -2,8 +2,8 @@
 
 from crdtmesh.replication.messages import Kind
 from tests.unit.crdtmesh.replication.mesh import STOCK, increment
-from tests.unit.crdtmesh.replication.quorum.coordinator.test_writes import voting
-from tests.unit.crdtmesh.replication.transfer.test_sender import step
+from tests.unit.crdtmesh.replication.quorum.coordinator.writes_helpers import voting
+from tests.unit.crdtmesh.replication.transfer.sender_helpers import step
 
 
 def test_voter_counts_again_if_its_peer_loses_the_listed_events_with_its_disk():

@@ -27,19 +27,14 @@ from tests.unit.crdtmesh.replication.mesh import (
     kind_of,
     remove,
 )
-from tests.unit.crdtmesh.replication.quorum.coordinator.test_writes import cut, told, voting
+from tests.unit.crdtmesh.replication.quorum.coordinator.reads_helpers import read_of
+from tests.unit.crdtmesh.replication.quorum.coordinator.writes_helpers import cut, told, voting
 
 
 def lose_pushes(mesh: Mesh, name: str) -> None:
     """Syncs a node and drops its outgoing messages."""
     mesh[name].sync()
     mesh.take_sent(name)
-
-
-def read_of(mesh: Mesh, name: str, ticket: str) -> ReadAt:
-    (event,) = told(mesh, name, ticket)
-    assert isinstance(event, ReadAt)
-    return event
 
 
 def test_read_joins_what_another_voter_has() -> None:

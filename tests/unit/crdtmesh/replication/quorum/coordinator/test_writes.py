@@ -9,35 +9,15 @@ import pytest
 from crdtmesh.replication import messages as wire
 from crdtmesh.replication.levels import MAJORITY, voters_key
 from crdtmesh.replication.options import ReplicationOptions
-from crdtmesh.replication.outputs import Event, LevelTimeout, SendTo
+from crdtmesh.replication.outputs import LevelTimeout, SendTo
 from crdtmesh.replication.quorum import voter
 from tests.unit.crdtmesh.replication.mesh import LIST, STOCK, Mesh, add, increment, kind_of, remove
-
-
-def voting(names: Iterable[str], *, options: ReplicationOptions | None = None) -> Mesh:
-    """A settled mesh whose nodes are all voters and have reconciled."""
-    mesh = Mesh(names, options=options)
-    mesh.connect_all()
-    mesh.drain()
-    mesh.enlist(*mesh.nodes)
-    for node in mesh.nodes.values():
-        node.events.clear()
-    return mesh
-
-
-def cut(mesh: Mesh, left: str, right: str) -> None:
-    for a in left:
-        for b in right:
-            mesh.disconnect(a, b)
+from tests.unit.crdtmesh.replication.quorum.coordinator.writes_helpers import cut, told, voting
 
 
 def asked(messages: Iterable[SendTo]) -> list[str]:
     """Returns the peers that these messages ask for a confirmation."""
     return [message.peer for message in messages if kind_of(message) is wire.Kind.CONFIRM]
-
-
-def told(mesh: Mesh, name: str, ticket: str) -> list[Event]:
-    return [event for event in mesh[name].events if getattr(event, "ticket", None) == ticket]
 
 
 def test_majority_is_acknowledged_when_one_of_two_others_has_it_on_disk() -> None:

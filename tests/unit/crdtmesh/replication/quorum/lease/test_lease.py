@@ -5,7 +5,7 @@ import pytest
 from crdtmesh.replication.quorum.lease.lease import LeaseState
 from crdtmesh.replication.quorum.lease.voter_clock import READING_NS, WAKING_NS, VoterClock
 from tests.unit.crdtmesh.replication.mesh import LIST, Mesh, add
-from tests.unit.crdtmesh.replication.quorum.coordinator.test_writes import cut, voting
+from tests.unit.crdtmesh.replication.quorum.coordinator.writes_helpers import cut, voting
 
 YEAR_MS = 365 * 24 * 3_600_000
 NOW_MS = 1_700_000_000_000

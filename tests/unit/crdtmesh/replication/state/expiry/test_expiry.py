@@ -10,37 +10,19 @@ from crdtmesh.replication.errors import LimitExceeded, TtlInvalid
 from crdtmesh.replication.options import KEY_BYTES_MAX, TTL_MS_MAX, ReplicationOptions
 from crdtmesh.replication.outputs import Changed, EntryKey
 from crdtmesh.replication.quorum.coordinator.coordinator import Coordinator
-from crdtmesh.replication.state.expiry.expiry import GRACE_MS, NEVER_DUE_MS, NO_EXPIRY_MS, TAKEOVER_MS, expiry_key
+from crdtmesh.replication.state.expiry.expiry import GRACE_MS, NEVER_DUE_MS, NO_EXPIRY_MS, expiry_key
 from crdtmesh.replication.update import Update
 from tests.unit.crdtmesh.replication.mesh import LIST, STOCK, Mesh, add, increment
-
-GRACE_S = GRACE_MS / 1000
-TAKEOVER_S = TAKEOVER_MS / 1000
-
-
-def put(mesh: Mesh, name: str, element: str, ttl_s: float | None = 10, *, key: EntryKey = LIST) -> None:
-    ttl_ms = None if ttl_s is None else int(ttl_s * 1000)
-    mesh[name].replica.apply(Update(key, [add(element)], ttl_ms=ttl_ms), wall_ms=mesh.wall_ms)
-
-
-def removed(mesh: Mesh) -> dict[str, int]:
-    return {name: node.replica.counters()["expiry.removed"] for name, node in mesh.nodes.items()}
-
-
-def pass_by(mesh: Mesh, seconds: float) -> None:
-    """Advances time, and lets the voters confirm the removal of expired entries."""
-    mesh.advance(seconds)
-    mesh.drain()
-    mesh.advance(0)
-    mesh.drain()
-
-
-def connected(*names: str, options: ReplicationOptions | None = None) -> Mesh:
-    mesh = Mesh(names, options=options)
-    mesh.connect_all()
-    mesh.enlist(*names)
-    mesh.drain()
-    return mesh
+from tests.unit.crdtmesh.replication.state.expiry.expiry_helpers import (
+    GRACE_S,
+    TAKEOVER_S,
+    connected,
+    expired_in_a_cut,
+    pass_by,
+    put,
+    rejoined,
+    removed,
+)
 
 
 def test_entry_is_visible_on_every_node_until_it_expires() -> None:
@@ -95,24 +77,6 @@ def test_second_node_removes_the_entry_if_the_first_does_not() -> None:
     assert {0} == set(removed(mesh).values())
     pass_by(mesh, TAKEOVER_S)
     assert [0, 0, 1] == sorted(removed(mesh).values())
-
-
-def expired_in_a_cut(mesh: Mesh, seconds: float = 10 + GRACE_S + 2 * TAKEOVER_S) -> None:
-    """Lets an entry expire while `a` is partitioned from the others."""
-    put(mesh, "a", "milk", 10)
-    mesh.drain()
-    mesh.disconnect("a", "b")
-    mesh.disconnect("a", "c")
-    mesh.advance(seconds)
-    mesh.drain()
-
-
-def rejoined(mesh: Mesh) -> None:
-    mesh.connect("a", "b")
-    mesh.connect("a", "c")
-    mesh.settle()
-    for _ in range(20):
-        pass_by(mesh, 2)
 
 
 def test_ttl_extended_during_a_partition_holds_on_all_nodes() -> None:

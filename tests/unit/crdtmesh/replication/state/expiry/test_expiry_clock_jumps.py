@@ -8,7 +8,7 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.entries.operation_ids import OPERATION_ID_MS, ids_key
 from crdtmesh.replication.update import Update
 from tests.unit.crdtmesh.replication.mesh import STOCK, Mesh, increment
-from tests.unit.crdtmesh.replication.state.expiry.test_expiry import (
+from tests.unit.crdtmesh.replication.state.expiry.expiry_helpers import (
     connected,
     expired_in_a_cut,
     pass_by,

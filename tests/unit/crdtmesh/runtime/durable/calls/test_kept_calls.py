@@ -1,7 +1,5 @@
 """Outbox calls are stored atomically with their turn's state, run under an operation id, and never run without it."""
 
-from typing import Any
-
 import pytest
 
 from crdtmesh.common.levels import OPERATION_METADATA
@@ -15,22 +13,12 @@ from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.events import OneWayCallFailed
 from crdtmesh.runtime.messages import TurnEffects
 from crdtmesh.runtime.state.opaque_state import OpaqueState
-from tests.unit.crdtmesh.runtime.effects.test_workflow_runner import answer, effect, one, workflow
-from tests.unit.crdtmesh.runtime.mesh import ECHO, MS_NS, STOCK, STOCK_KEY, SYSTEM, TYPE_URL, Host, Node, definition
+from tests.unit.crdtmesh.runtime.durable.calls.kept_calls_helpers import asks, keeping
+from tests.unit.crdtmesh.runtime.effects.workflow_runner_helpers import answer, effect, one, workflow
+from tests.unit.crdtmesh.runtime.mesh import ECHO, MS_NS, STOCK, STOCK_KEY, SYSTEM, TYPE_URL, Node, definition
 
 TILL = ActorAddress(SYSTEM, "till")
 TILL_KEY = EntryKey(SYSTEM, "till", "LWWRegister")
-
-
-def keeping(*definitions: Any) -> tuple[Node, Host]:
-    """Returns a node for which all peers support outbox calls, and its host."""
-    node = Node()
-    return node, node.connect(*definitions)
-
-
-def asks(node: Node, target: ActorAddress, **changes: Any) -> Any:
-    """Returns a workflow that requests one durable call."""
-    return workflow(effects=(effect(target, b"asked", scheduled_ms=node.wall_ms, **changes),), route=None)
 
 
 def test_outbox_call_is_stored_with_the_state_of_its_turn() -> None:

@@ -1,7 +1,6 @@
 """The operator commands that list and manage durable calls."""
 
 import hashlib
-from typing import Any
 from unittest import mock
 
 import pytest
@@ -9,11 +8,12 @@ import pytest
 from crdtmesh.common.cron_times import parse_cron
 from crdtmesh.crdts.core import values
 from crdtmesh.runtime.durable.delivery import call_index
-from crdtmesh.runtime.durable.listing.call_list import ListedCall, LocalCallReport, read_report
+from crdtmesh.runtime.durable.listing.call_list import LocalCallReport, read_report
 from crdtmesh.runtime.durable.schedules.cron_schedule import CronSchedule
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import STATE_CHANGED, STATE_UNCHANGED, CallExtra
-from tests.unit.crdtmesh.runtime.durable.schedules.test_cron_schedules import (
+from tests.unit.crdtmesh.runtime.durable.control.call_commands_helpers import asked, listed, rows_of
+from tests.unit.crdtmesh.runtime.durable.schedules.cron_schedules_helpers import (
     MINUTE_MS,
     REPORT,
     after,
@@ -21,24 +21,7 @@ from tests.unit.crdtmesh.runtime.durable.schedules.test_cron_schedules import (
     reporting,
     ticks,
 )
-from tests.unit.crdtmesh.runtime.mesh import CALLER, ECHO, Node, definition, deliver, link
-
-
-def asked(node: Node, command: str, *arguments: Any) -> int:
-    """Issues an operator command and returns its id."""
-    node.calls += 1
-    getattr(node.runtime.at(node.now_ns, node.wall_ms).calls, command)(CALLER, node.calls, *arguments)
-    node.flush()
-    return node.calls
-
-
-def listed(node: Node, count: int = 100) -> list[ListedCall]:
-    return rows_of(node, asked(node, "list", count))
-
-
-def rows_of(node: Node, call: int) -> list[ListedCall]:
-    found: Any = values.decode(node.reply(call).payload)
-    return [ListedCall(*row) for row in found[1]]
+from tests.unit.crdtmesh.runtime.mesh import ECHO, Node, definition, deliver, link
 
 
 def test_list_shows_waiting_calls_running_calls_and_dead_letters() -> None:

@@ -4,10 +4,10 @@ import pytest
 
 from crdtmesh.common.call_metadata import CALL_ID_METADATA, CANCEL_ACTION
 from crdtmesh.runtime.messages import Call, CallExtra, TurnEffects
-from tests.unit.crdtmesh.runtime.durable.control.test_call_commands import asked, listed
+from tests.unit.crdtmesh.runtime.durable.control.call_commands_helpers import asked, listed
 from tests.unit.crdtmesh.runtime.durable.helpers import restart
-from tests.unit.crdtmesh.runtime.durable.schedules.test_cron_schedules import after, agreeing
-from tests.unit.crdtmesh.runtime.effects.test_workflow_runner import answer, effect, one, workflow
+from tests.unit.crdtmesh.runtime.durable.schedules.cron_schedules_helpers import after, agreeing
+from tests.unit.crdtmesh.runtime.effects.workflow_runner_helpers import answer, effect, one, workflow
 from tests.unit.crdtmesh.runtime.mesh import CALLER, ECHO, STOCK, TYPE_URL, Node, definition
 
 NAMED = {CALL_ID_METADATA: "remind-7"}

@@ -11,8 +11,8 @@ from crdtmesh.runtime.durable.delivery import dead_letters
 from crdtmesh.runtime.durable.delivery.dead_letters import RETENTION_MS
 from crdtmesh.runtime.messages import CallExtra, turn_failure
 from crdtmesh.runtime.state.durable_calls import CallDetails, CallKind, stored_call
-from tests.unit.crdtmesh.runtime.durable.messages.test_durable_messages import SHOP, keeping, listening, publish
-from tests.unit.crdtmesh.runtime.effects.test_workflow_runner import answer, effect, one, workflow
+from tests.unit.crdtmesh.runtime.durable.messages.durable_messages_helpers import SHOP, keeping, listening, publish
+from tests.unit.crdtmesh.runtime.effects.workflow_runner_helpers import answer, effect, one, workflow
 from tests.unit.crdtmesh.runtime.mesh import ECHO, STOCK, SYSTEM, TYPE_URL, Host, Node, definition, deliver, link, run
 
 

@@ -3,17 +3,12 @@
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import MESH_SYSTEM
+from tests.unit.crdtmesh.runtime.durable.delivery.stand_ins_helpers import two_voters
 from tests.unit.crdtmesh.runtime.durable.helpers import answer_all, later
-from tests.unit.crdtmesh.runtime.mesh import ECHO, SYSTEM, Node, definition, link, link_voters, run, unlink
+from tests.unit.crdtmesh.runtime.mesh import ECHO, SYSTEM, definition, link, run, unlink
 
 QUEUE = f"{SYSTEM}\x1f{ECHO.name}"
 STAND_INS_OF_B = EntryKey(MESH_SYSTEM, "stand-in\x1fb", "ORSet")
-
-
-def two_voters():
-    a, b = Node("a"), Node("b")
-    link_voters(a, b)
-    return a, b
 
 
 def standing_in():

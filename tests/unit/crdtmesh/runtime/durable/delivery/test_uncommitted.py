@@ -8,7 +8,7 @@ from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import Channel
 from crdtmesh.runtime.workflow import Broadcast, Route, RouteKind
 from tests.unit.crdtmesh.runtime.durable.helpers import later
-from tests.unit.crdtmesh.runtime.effects.test_workflow_runner import answer, effect, one, workflow
+from tests.unit.crdtmesh.runtime.effects.workflow_runner_helpers import answer, effect, one, workflow
 from tests.unit.crdtmesh.runtime.mesh import ECHO, SYSTEM, TYPE_URL, Node, definition
 
 TILL = ActorAddress(SYSTEM, "till")

@@ -6,8 +6,8 @@ from crdtmesh.common.call_metadata import ATTEMPT_METADATA, JOB_METADATA
 from crdtmesh.runtime.durable.tasks.retry import TRANSIENT_DELAY_MS, UPGRADE_MS_MAX
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import CallExtra
-from tests.unit.crdtmesh.runtime.durable.messages.test_consumer_groups import send
-from tests.unit.crdtmesh.runtime.durable.messages.test_durable_messages import keeping, listening
+from tests.unit.crdtmesh.runtime.durable.messages.consumer_groups_helpers import send
+from tests.unit.crdtmesh.runtime.durable.messages.durable_messages_helpers import keeping, listening
 from tests.unit.crdtmesh.runtime.mesh import ECHO, Node, definition, link_voters, raised, run
 
 JOB = {JOB_METADATA: "job-1"}

@@ -7,7 +7,7 @@ from crdtmesh.runtime.durable.jobs import records
 from crdtmesh.runtime.durable.jobs.store import JobStore
 from crdtmesh.runtime.errors import ErrorCode
 from tests.unit.crdtmesh.runtime.durable.jobs.cluster import Cluster, store_legacy_job
-from tests.unit.crdtmesh.runtime.durable.jobs.test_reply_actions import Shop
+from tests.unit.crdtmesh.runtime.durable.jobs.reply_actions_helpers import Shop
 from tests.unit.crdtmesh.runtime.mesh import CALLER
 
 

@@ -4,7 +4,7 @@ import pytest
 
 from crdtmesh.runtime.errors import ErrorCode
 from tests.unit.crdtmesh.runtime.durable.jobs.cluster import Cluster
-from tests.unit.crdtmesh.runtime.durable.jobs.test_jobs import finish, job, node_with_host, submit
+from tests.unit.crdtmesh.runtime.durable.jobs.jobs_helpers import finish, job, node_with_host, submit
 from tests.unit.crdtmesh.runtime.mesh import ECHO, definition
 
 ACTIONS = frozenset({"init", "echo"})

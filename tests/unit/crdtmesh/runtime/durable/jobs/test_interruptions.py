@@ -11,10 +11,10 @@ from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import STATE_UNCHANGED, TurnEffects
 from crdtmesh.runtime.turns.mailboxes.open_streams import OPENING_AGE_NS_MAX
 from crdtmesh.runtime.workflow import Invocation, Workflow
-from tests.unit.crdtmesh.runtime.durable.control.test_call_commands import asked
+from tests.unit.crdtmesh.runtime.durable.control.call_commands_helpers import asked
 from tests.unit.crdtmesh.runtime.durable.jobs.cluster import Cluster
-from tests.unit.crdtmesh.runtime.durable.jobs.test_jobs import job, node_with_host, submit
-from tests.unit.crdtmesh.runtime.durable.jobs.test_ownership import (
+from tests.unit.crdtmesh.runtime.durable.jobs.jobs_helpers import job, node_with_host, submit
+from tests.unit.crdtmesh.runtime.durable.jobs.ownership_helpers import (
     GRACE_MS,
     accepted_without_a_majority_at_a,
     running_at_a,

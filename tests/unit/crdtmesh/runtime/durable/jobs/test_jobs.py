@@ -1,7 +1,5 @@
 """Jobs: calls that are stored with their results, and run concurrently with their actor's other calls."""
 
-from typing import Any
-
 import pytest
 
 from crdtmesh.common.call_metadata import JOB_METADATA
@@ -12,53 +10,26 @@ from crdtmesh.replication.state.entries.packed_entry import PackedEntry
 from crdtmesh.runtime.definition import Kind
 from crdtmesh.runtime.durable.jobs import submissions
 from crdtmesh.runtime.durable.jobs.attempts import ANSWER_BYTES_MAX, HOST_LOSSES_MAX
-from crdtmesh.runtime.durable.jobs.records import Job, JobPhase, key_of
+from crdtmesh.runtime.durable.jobs.records import JobPhase, key_of
 from crdtmesh.runtime.durable.tasks.retry import JOB_DEFAULTS
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import ONE_WAY_TIMEOUT_MS, STATE_CHANGED, CallExtra, TurnEffects
 from crdtmesh.runtime.workflow import Invocation, Workflow
 from tests.unit.crdtmesh.runtime import mesh
-from tests.unit.crdtmesh.runtime.durable.control.test_call_commands import asked, listed
+from tests.unit.crdtmesh.runtime.durable.control.call_commands_helpers import asked, listed
 from tests.unit.crdtmesh.runtime.durable.jobs.cluster import store_legacy_job
+from tests.unit.crdtmesh.runtime.durable.jobs.jobs_helpers import finish, job, node_with_host, submit
 from tests.unit.crdtmesh.runtime.mesh import (
     CALLER,
     ECHO,
     STOCK,
     STOCK_KEY,
     TYPE_URL,
-    Host,
     Node,
     definition,
 )
 
 AGAIN_MS = JOB_DEFAULTS.policy.backoff_ms
-
-
-def node_with_host(**changes: Any) -> tuple[Node, Host]:
-    """Returns a node with jobs enabled, and one host."""
-    node = Node()
-    node.enlist("a")
-    return node, node.connect(definition(ECHO, **changes), definition(STOCK, "PNCounter"))
-
-
-def submit(node: Node, job: str = "j1", actor: Any = ECHO, action: str = "echo", **terms: str) -> int:
-    """Submits a job, and returns the id of the submitting call."""
-    metadata = {JOB_METADATA: job, **{f"crdtmesh.job-{name}": text for name, text in terms.items()}}
-    call = node.call(actor, action, b"film", extra=CallExtra(metadata, None, scheduled_ms=node.wall_ms))
-    node.advance(1)
-    return call
-
-
-def job(node: Node, name: str = "j1") -> Job:
-    """What a node knows of a job."""
-    found = node.runtime.jobs.find(name)
-    assert found is not None
-    return found
-
-
-def finish(host: Host, number: int, payload: bytes = b"done") -> None:
-    """Answers a turn."""
-    host.answer([(number, TYPE_URL, payload, ())], [])
 
 
 @pytest.mark.parametrize("delay_ms", [1, 10])

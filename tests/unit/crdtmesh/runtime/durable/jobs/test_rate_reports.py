@@ -8,7 +8,7 @@ from crdtmesh.observability.work import work_families
 from crdtmesh.runtime.announcements import Announcements, announcement
 from crdtmesh.runtime.events import RateIgnored
 from tests.unit.crdtmesh.runtime.durable.helpers import later
-from tests.unit.crdtmesh.runtime.durable.jobs.test_jobs import submit
+from tests.unit.crdtmesh.runtime.durable.jobs.jobs_helpers import submit
 from tests.unit.crdtmesh.runtime.mesh import ECHO, Node, definition
 
 HOURLY = definition(ECHO, rates=(("echo", parse_rate("1/h")),))

@@ -6,7 +6,7 @@ from crdtmesh.runtime.durable.jobs.scopes import scope_of
 from crdtmesh.runtime.messages import TurnEffects
 from crdtmesh.runtime.workflow import Invocation, Workflow
 from tests.unit.crdtmesh.runtime.durable.jobs.cluster import Cluster
-from tests.unit.crdtmesh.runtime.durable.jobs.test_ownership import GRACE_MS
+from tests.unit.crdtmesh.runtime.durable.jobs.ownership_helpers import GRACE_MS
 from tests.unit.crdtmesh.runtime.mesh import STOCK, TYPE_URL, definition
 
 DAY_MS = 86_400_000

@@ -10,35 +10,9 @@ from crdtmesh.runtime.durable.messages.source import TAKEN_MAX
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.kernel.pauses import Selector
 from crdtmesh.runtime.topics.consumers import WINDOW_MAX
-from crdtmesh.runtime.workflow import Broadcast
-from tests.unit.crdtmesh.runtime.durable.messages.test_durable_messages import BILLS, TOPIC, keeping, listening
-from tests.unit.crdtmesh.runtime.mesh import CALLER, SYSTEM, TYPE_URL, definition, link_voters, run, unlink
-
-
-def send(node, *numbers, operation_id=""):
-    for number in numbers:
-        node.calls += 1
-        broadcast = Broadcast(TOPIC, "", TYPE_URL, str(number).encode(), is_kept=True)
-        node.runtime.at(node.now_ns, node.wall_ms).publishing.send(CALLER, node.calls, SYSTEM, broadcast, operation_id)
-    node.flush()
-    return node.calls
-
-
-def acknowledge(host):
-    turns = host.take()
-    host.queue.clear()
-    host.answer([(turn.number, TYPE_URL, b"", ()) for turn in turns], [])
-    return turns
-
-
-def consume(hosts, step, rounds=30):
-    """Returns the actions and numbers that each host acknowledged."""
-    got = [[] for _ in hosts]
-    for _ in range(rounds):
-        step()
-        for index, host in enumerate(hosts):
-            got[index] += [(turn.action, int(turn.payload)) for turn in acknowledge(host)]
-    return got
+from tests.unit.crdtmesh.runtime.durable.messages.consumer_groups_helpers import acknowledge, consume, named, send
+from tests.unit.crdtmesh.runtime.durable.messages.durable_messages_helpers import BILLS, TOPIC, keeping, listening
+from tests.unit.crdtmesh.runtime.mesh import SYSTEM, definition, link_voters, run, unlink
 
 
 @pytest.mark.slow
@@ -86,11 +60,6 @@ def test_ordered_and_single_writer_listeners_keep_one_consumer(changes):
     hosts = [node.connect(listening(**changes)) for _ in range(2)]
     send(node, *range(10))
     assert [0, 10] == sorted(map(len, consume(hosts, lambda: node.advance(25))))
-
-
-def named(action, **changes):
-    actions = frozenset({action})
-    return definition(BILLS, channels=(Channel(TOPIC, action),), actions=actions, in_order=actions, **changes)
 
 
 @pytest.mark.parametrize("old_host_stays", [False, True])

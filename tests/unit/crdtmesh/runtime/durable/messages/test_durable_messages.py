@@ -1,23 +1,24 @@
 """Durable messages: each subscriber gets them at least once, even after an absence, and in order on request."""
 
-from typing import Any
-
 import pytest
 
 from crdtmesh.common.call_metadata import FAILURE_METADATA
-from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.options import KEYS_PER_EVENT_MAX
 from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.runtime.definition import Channel
 from crdtmesh.runtime.durable.listing.call_list import EVERYTHING
 from crdtmesh.runtime.durable.messages import limits
 from crdtmesh.runtime.durable.tasks.retry import MESSAGE_DEFAULTS
 from crdtmesh.runtime.errors import ErrorCode, Outcome
-from crdtmesh.runtime.messages import TurnEffects
 from crdtmesh.runtime.state.durable_calls import CallKind
-from crdtmesh.runtime.state.opaque_state import OpaqueState
 from crdtmesh.runtime.topics.message_blocks import MESSAGES_MAX
-from crdtmesh.runtime.workflow import Broadcast, Workflow
+from tests.unit.crdtmesh.runtime.durable.messages.durable_messages_helpers import (
+    BILLS,
+    SHOP,
+    TILL,
+    keeping,
+    listening,
+    publish,
+)
 from tests.unit.crdtmesh.runtime.mesh import (
     ECHO,
     LIST,
@@ -32,36 +33,6 @@ from tests.unit.crdtmesh.runtime.mesh import (
     link,
     unlink,
 )
-
-BILLS = ActorAddress(SYSTEM, "bills")
-TILL = ActorAddress(SYSTEM, "till")
-TOPIC = "orders"
-
-SHOP = definition(STOCK, "PNCounter"), definition(ECHO), definition(TILL, is_stateful=True)
-
-
-def listening(actor: ActorAddress = BILLS, **changes: Any) -> Any:
-    """Defines an actor that subscribes to orders."""
-    return definition(actor, channels=(Channel(TOPIC, "echo"),), **changes)
-
-
-def keeping(name: str = "a") -> Node:
-    """Returns a node for which all peers support durable messages."""
-    node = Node(name)
-    node.enlist(name)
-    return node
-
-
-def publish(node: Node, host: Host, payload: bytes, source: ActorAddress = STOCK, answers: str = "") -> int:
-    """Runs a turn that broadcasts a durable message, and returns its call id."""
-    call = node.call(source, "increment" if source == STOCK else "echo")
-    (turn,) = host.take()
-    host.queue.clear()
-    workflow = Workflow((), Broadcast(TOPIC, "", TYPE_URL, payload, is_kept=True, answers=answers), None)
-    did = (Operation("increment", (1,)),) if source == STOCK else ()
-    state = OpaqueState("t", payload) if source == TILL else None
-    host.answer([(turn.number, TYPE_URL, b"", TurnEffects(did, state, workflow))], [])
-    return call
 
 
 @pytest.mark.parametrize("source", [STOCK, ECHO, TILL])

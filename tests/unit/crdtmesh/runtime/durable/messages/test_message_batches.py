@@ -4,9 +4,9 @@ from crdtmesh.crdts.core.values import VALUE_SIZE_BYTES_MAX
 from crdtmesh.replication.outputs import Changed
 from crdtmesh.runtime.errors import Outcome
 from crdtmesh.runtime.workflow import Broadcast
-from tests.unit.crdtmesh.runtime.durable.messages.test_consumer_groups import consume, send
-from tests.unit.crdtmesh.runtime.durable.messages.test_durable_messages import BILLS, TOPIC, keeping, listening
-from tests.unit.crdtmesh.runtime.durable.messages.test_publishing import subscribe
+from tests.unit.crdtmesh.runtime.durable.messages.consumer_groups_helpers import consume, send
+from tests.unit.crdtmesh.runtime.durable.messages.durable_messages_helpers import BILLS, TOPIC, keeping, listening
+from tests.unit.crdtmesh.runtime.durable.messages.publishing_helpers import subscribe
 from tests.unit.crdtmesh.runtime.mesh import CALLER, SYSTEM, TYPE_URL
 
 

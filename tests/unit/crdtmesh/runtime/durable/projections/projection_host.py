@@ -11,7 +11,7 @@ from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.history.recording import Emitted
 from crdtmesh.runtime.state.opaque_state import OpaqueState
 from crdtmesh.runtime.workflow import Invocation, Workflow
-from tests.unit.crdtmesh.runtime.durable.projections.test_projections import SALES, SALES_KEY, sales
+from tests.unit.crdtmesh.runtime.durable.projections.projections_helpers import SALES, SALES_KEY, sales
 from tests.unit.crdtmesh.runtime.mesh import ECHO, SYSTEM, TYPE_URL
 
 RAISES = "raises"

@@ -18,44 +18,18 @@ from crdtmesh.runtime.state.history.reading import events_after
 from crdtmesh.runtime.state.history.recording import EVENT_BYTES_MAX
 from crdtmesh.runtime.state.history.tail import Tail
 from crdtmesh.runtime.state.opaque_state import OpaqueState
-from tests.unit.crdtmesh.runtime.durable.control.test_call_commands import asked, listed
-from tests.unit.crdtmesh.runtime.durable.projections.test_projections import (
+from tests.unit.crdtmesh.runtime.durable.control.call_commands_helpers import asked, listed
+from tests.unit.crdtmesh.runtime.durable.projections.changes_helpers import deploy, projection, shop_with, stop
+from tests.unit.crdtmesh.runtime.durable.projections.projections_helpers import (
     ANN,
     CART,
     SALES,
     SALES_KEY,
-    Shop,
-    agreeing,
     carts,
 )
 from tests.unit.crdtmesh.runtime.mesh import SYSTEM, TYPE_URL, definition
 
 ANN_KEY = EntryKey(SYSTEM, state_key(ANN), "LWWRegister")
-
-
-def projection(*handlers, from_start=True):
-    handlers = tuple(Handler(each, ("Put",)) if isinstance(each, str) else each for each in handlers)
-    follows = tuple(Follow(each.action, "cart", from_start) for each in handlers)
-    actions = frozenset(each.action for each in handlers)
-    return definition(SALES, is_stateful=True, actions=actions, follows=follows, handlers=handlers)
-
-
-def shop_with(*handlers, source=None, from_start=True):
-    node = agreeing()
-    shop = Shop(node, source or carts())
-    shop.hosts.append(node.connect(projection(*handlers, from_start=from_start)))
-    shop.run()
-    return shop
-
-
-def stop(shop):
-    shop.node.lose(shop.hosts.pop())
-
-
-def deploy(shop, *handlers, from_start=True):
-    shop.hosts.append(shop.node.connect(projection(*handlers, from_start=from_start)))
-    shop.run()
-    shop.run()
 
 
 def as_previous_release(shop):

@@ -3,8 +3,8 @@
 import pytest
 
 from crdtmesh.runtime.state.history.offsets import INSIDE_MAX
-from tests.unit.crdtmesh.edge.views.test_feed import Copy, projection, write
-from tests.unit.crdtmesh.runtime.durable.projections.test_projections import (
+from tests.unit.crdtmesh.edge.views.feed_helpers import Copy, projection, write
+from tests.unit.crdtmesh.runtime.durable.projections.projections_helpers import (
     SALES,
     SALES_KEY,
     Shop,

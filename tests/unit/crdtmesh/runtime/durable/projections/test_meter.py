@@ -13,7 +13,7 @@ from crdtmesh.runtime.messages import TurnEffects
 from crdtmesh.runtime.state.history.offsets import INSIDE_MAX
 from crdtmesh.runtime.state.history.recording import Emitted
 from crdtmesh.runtime.state.opaque_state import OpaqueState
-from tests.unit.crdtmesh.runtime.durable.projections.test_projections import (
+from tests.unit.crdtmesh.runtime.durable.projections.projections_helpers import (
     SALES,
     SALES_KEY,
     Shop,

@@ -3,7 +3,7 @@
 import pytest
 
 from crdtmesh.runtime.durable.projections import scans as projection_scans
-from tests.unit.crdtmesh.runtime.durable.projections.test_changes import deploy, shop_with, stop
+from tests.unit.crdtmesh.runtime.durable.projections.changes_helpers import deploy, shop_with, stop
 
 pytestmark = pytest.mark.stand_in
 

@@ -1,6 +1,5 @@
 """Cron schedules: which node claims an occurrence, what it stores, and how missed occurrences are handled."""
 
-from typing import Any
 from zoneinfo import available_timezones
 
 import pytest
@@ -27,40 +26,19 @@ from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.state.history.reading import tail_in
 from crdtmesh.runtime.state.linearizable_registers import found_in
 from crdtmesh.runtime.state.opaque_state import OpaqueState, current
-from tests.unit.crdtmesh.runtime.durable.delivery.test_stand_ins import two_voters
+from tests.unit.crdtmesh.runtime.durable.delivery.stand_ins_helpers import two_voters
 from tests.unit.crdtmesh.runtime.durable.helpers import restart
-from tests.unit.crdtmesh.runtime.mesh import CALLER, ECHO, MS_NS, SYSTEM, TYPE_URL, Host, Node, definition, run
-
-MINUTE_MS = 60_000
-DAY_MS = 24 * 60 * MINUTE_MS
-REPORT = ActorAddress(SYSTEM, "report")
-
-
-def reporting(expression: str = "* * * * *", **changes: Any) -> Any:
-    crons = (("echo", parse_cron(expression)),) if expression else ()
-    return definition(REPORT, crons=crons, **changes)
-
-
-def agreeing(name: str = "a") -> Node:
-    """A node that is the only voter, at the beginning of a minute."""
-    node = Node(name)
-    node.enlist(name)
-    node.advance(MINUTE_MS - node.wall_ms % MINUTE_MS)
-    return node
-
-
-def ticks(host: Host) -> int:
-    """Answers the pending turns and returns their number."""
-    turns = host.take()
-    host.answer([(turn.number, TYPE_URL, b"", ()) for turn in turns], [])
-    return len(turns)
-
-
-def after(node: Node, ms: int) -> None:
-    """Advances time and runs the work that is then due."""
-    node.advance(ms)
-    node.advance(1)
-    node.advance(1)
+from tests.unit.crdtmesh.runtime.durable.schedules.cron_schedules_helpers import (
+    DAY_MS,
+    MINUTE_MS,
+    REPORT,
+    after,
+    agreeing,
+    reporting,
+    scheduled,
+    ticks,
+)
+from tests.unit.crdtmesh.runtime.mesh import CALLER, ECHO, MS_NS, SYSTEM, TYPE_URL, Node, definition, run
 
 
 def test_schedule_makes_its_call_at_each_occurrence() -> None:
@@ -144,14 +122,6 @@ def test_declared_schedule_ends_after_a_day_without_a_host() -> None:
         after(node, ORPHAN_TIMEOUT_NS // MS_NS)
     assert [] == list(node.runtime.crons)
     assert 0 == ticks(host)
-
-
-def scheduled(node: Node, *schedules: CronSchedule) -> None:
-    """Creates schedules through the operator command."""
-    for schedule in schedules:
-        node.calls += 1
-        node.runtime.at(node.now_ns, node.wall_ms).calls.schedule(CALLER, node.calls, schedule)
-    after(node, 1)
 
 
 @pytest.mark.slow

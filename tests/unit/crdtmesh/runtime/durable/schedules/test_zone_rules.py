@@ -15,7 +15,7 @@ from crdtmesh.runtime.durable.calls.scheduled_calls import RECHECK_NS
 from crdtmesh.runtime.durable.schedules.cron_progress import CronProgress, encode_bucket, read_bucket
 from crdtmesh.runtime.durable.schedules.cron_schedule import CronSchedule
 from tests.unit.crdtmesh.runtime.durable.helpers import restart
-from tests.unit.crdtmesh.runtime.durable.schedules.test_cron_schedules import (
+from tests.unit.crdtmesh.runtime.durable.schedules.cron_schedules_helpers import (
     DAY_MS,
     MINUTE_MS,
     REPORT,

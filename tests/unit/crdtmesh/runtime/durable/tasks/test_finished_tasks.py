@@ -5,7 +5,7 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.durable.tasks import finished_tasks
 from crdtmesh.runtime.messages import CallExtra
 from crdtmesh.runtime.state.ancestry import TIME_BYTES, Ancestry
-from tests.unit.crdtmesh.runtime.durable.messages.test_durable_messages import keeping
+from tests.unit.crdtmesh.runtime.durable.messages.durable_messages_helpers import keeping
 from tests.unit.crdtmesh.runtime.mesh import ECHO, SYSTEM, definition
 
 

@@ -3,7 +3,7 @@
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import Kind
 from crdtmesh.runtime.durable.tasks.load_window import LOADS_MAX
-from tests.unit.crdtmesh.runtime.durable.delivery.test_stand_ins import two_voters
+from tests.unit.crdtmesh.runtime.durable.delivery.stand_ins_helpers import two_voters
 from tests.unit.crdtmesh.runtime.durable.helpers import later
 from tests.unit.crdtmesh.runtime.mesh import ECHO, SYSTEM, definition, run
 

@@ -8,7 +8,7 @@ from crdtmesh.runtime.state.history.blocks import BLOCK
 from crdtmesh.runtime.state.history.events import Event
 from crdtmesh.runtime.state.history.tail import PART, Tail
 from tests.unit.crdtmesh.runtime.mesh import Node
-from tests.unit.crdtmesh.runtime.state.history.test_history import CART_KEY
+from tests.unit.crdtmesh.runtime.state.history.history_helpers import CART_KEY
 
 
 def history(last):

@@ -4,14 +4,12 @@ import json
 import random
 import zlib
 from dataclasses import replace
-from typing import Any
 
 import pytest
 
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.state.entries.entry import EntryView
-from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import FOLD_ACTION
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import TurnEffects
@@ -31,33 +29,14 @@ from crdtmesh.runtime.state.history.recording import EVENT_BYTES_MAX, UPDATED, B
 from crdtmesh.runtime.state.history.tail import PART, Tail
 from crdtmesh.runtime.state.opaque_state import OpaqueState
 from crdtmesh.wire import payloads
-from tests.unit.crdtmesh.runtime.effects.test_workflow_runner import one
-from tests.unit.crdtmesh.runtime.mesh import MS_NS, SYSTEM, TYPE_URL, Host, Node, definition
-
-CART = ActorAddress(SYSTEM, "cart")
-CART_KEY = EntryKey(SYSTEM, "cart", "LWWRegister")
+from tests.unit.crdtmesh.runtime.effects.workflow_runner_helpers import one
+from tests.unit.crdtmesh.runtime.mesh import MS_NS, SYSTEM, TYPE_URL, Node, definition
+from tests.unit.crdtmesh.runtime.state.history.history_helpers import CART, CART_KEY, keeping, put
 
 
 def open_parts(entry: EntryView | None) -> dict[int, bytes]:
     """Returns the archived events that do not fill a block yet, as a dict from part number to `PART` encoded events."""
     return {number: blocks.part_of(kept) for number, kept in blocks.numbered(entry).items()}
-
-
-def keeping(**changes: Any) -> tuple[Node, Host]:
-    """Returns a single node, and its host with an event-sourced cart."""
-    node = Node()
-    host = node.connect(definition(CART, is_stateful=True, **{"history_ms": 1_000, **changes}))
-    node.enlist("a")
-    return node, host
-
-
-def put(node: Node, host: Host, number: int, *events: str) -> int:
-    """Makes a call that writes a new state and emits these events. Without events, the call itself is the event."""
-    call = node.call(CART, "add", b"%d" % number)
-    emitted = [Emitted(name, TYPE_URL, b"%d" % number) for name in events]
-    did = TurnEffects(state=OpaqueState("t", b"%d" % number), events=emitted)
-    host.answer([(one(host).number, TYPE_URL, b"", did)], [])
-    return call
 
 
 def names(node: Node, after: int = 0, most: int = BLOCK) -> list[tuple[int, str]]:

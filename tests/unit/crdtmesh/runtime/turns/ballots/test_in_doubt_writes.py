@@ -10,7 +10,7 @@ from crdtmesh.runtime.errors import Outcome
 from crdtmesh.runtime.messages import TurnEffects
 from crdtmesh.runtime.state.opaque_state import OpaqueState
 from tests.unit.crdtmesh.runtime.cluster import DEFINITION, TILL_KEY, Cluster, answer
-from tests.unit.crdtmesh.runtime.durable.calls.test_kept_calls import asks
+from tests.unit.crdtmesh.runtime.durable.calls.kept_calls_helpers import asks
 from tests.unit.crdtmesh.runtime.mesh import ECHO
 
 

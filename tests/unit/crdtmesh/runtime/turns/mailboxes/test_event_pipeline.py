@@ -12,7 +12,7 @@ from tests.unit.crdtmesh.runtime.durable.projections.projection_host import (
     applied,
     emit,
 )
-from tests.unit.crdtmesh.runtime.durable.projections.test_projections import SALES, SALES_KEY, agreeing, carts
+from tests.unit.crdtmesh.runtime.durable.projections.projections_helpers import SALES, SALES_KEY, agreeing, carts
 from tests.unit.crdtmesh.runtime.mesh import MS_NS, Reply
 
 

@@ -9,7 +9,7 @@ from crdtmesh.runtime.definition import Kind
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallExtra, TurnEffects
 from crdtmesh.runtime.workflow import Broadcast, Invocation, Workflow
-from tests.unit.crdtmesh.runtime.durable.messages.test_durable_messages import SHOP, TILL, TOPIC, keeping, listening
+from tests.unit.crdtmesh.runtime.durable.messages.durable_messages_helpers import SHOP, TILL, TOPIC, keeping, listening
 from tests.unit.crdtmesh.runtime.mesh import CALLER, ECHO, STOCK, SYSTEM, TYPE_URL, Node, definition
 
 MAILER = ActorAddress(SYSTEM, "mailer")

@@ -15,9 +15,9 @@ from crdtmesh.runtime.state.history.reading import base_snapshot_of, entries_of,
 from crdtmesh.runtime.state.history.recording import EVENT_BYTES_MAX, BaseSnapshot, Emitted
 from crdtmesh.runtime.state.history.tail import PART
 from crdtmesh.runtime.state.opaque_state import OpaqueState
-from tests.unit.crdtmesh.runtime.effects.test_workflow_runner import one
+from tests.unit.crdtmesh.runtime.effects.workflow_runner_helpers import one
 from tests.unit.crdtmesh.runtime.mesh import TYPE_URL, definition
-from tests.unit.crdtmesh.runtime.state.history.test_history import CART, CART_KEY, keeping, put
+from tests.unit.crdtmesh.runtime.state.history.history_helpers import CART, CART_KEY, keeping, put
 
 DAY_MS = 86_400_000
 

@@ -25,7 +25,7 @@ from tests.unit.crdtmesh.runtime.mesh import (
     deliver,
     link_voters,
 )
-from tests.unit.crdtmesh.runtime.test_opaque_actors import alone
+from tests.unit.crdtmesh.runtime.opaque_actors_helpers import alone
 
 TEMPLATE = ActorAddress(SYSTEM, "till")
 TILL = ActorAddress(SYSTEM, "till-1", "till")
