@@ -111,7 +111,6 @@ async def test_methods_of_users_files_call_their_actors(nodes: Nodes, tmp_path: 
         status, error = await ask(get("/v1/hello/Ann", host="elsewhere.example"))
         assert (403, 7) == (status, error["code"])
         assert 2 == len(called)
-        # The node's own server and aiohttp each have their own request parser.
         for verb in ("GET", "DELETE"):
             line = f"{verb} /v1/hello/A%2Fnn HTTP/1.1\r\nHost: localhost\r\n\r\n"
             assert (200, {"name": "A/nn"}) == await ask(line.encode())
