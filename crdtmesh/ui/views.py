@@ -6,7 +6,7 @@ import dataclasses
 import json
 from typing import Any
 
-from crdtmesh.sdk.client.cluster import ActorInfo, Explanation, Member, NodeStatus
+from crdtmesh.sdk.client.cluster import ActorInfo, Explanation, Member, NodeStatus, plain_write
 from crdtmesh.sdk.client.watch import WatchEvent
 from crdtmesh.sdk.entries.entry_changes import EntryChange, EntryChanges
 from crdtmesh.sdk.entries.json_values import plain_json
@@ -47,6 +47,7 @@ def explanation(found: Explanation) -> dict[str, Any]:
     told = {field.name: getattr(found, field.name) for field in dataclasses.fields(found)}
     told["value"] = plain_json(found.value)
     told["writers"] = [dataclasses.asdict(writer) for writer in found.writers]
+    told["writes"] = [*map(plain_write, found.writes)]
     told["peer"] = None if found.peer is None else explanation(found.peer)
     return told
 

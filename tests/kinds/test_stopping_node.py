@@ -19,7 +19,7 @@ WITHOUT_DURABLE_EFFECT = {
     *("State.Get", "State.List", "State.Watch", "State.FlushWatch"),
     *("Actors.Subscribe", "Actors.Probe", "Actors.List", "Actors.History", "Actors.Calls", "Actors.KeptCalls"),
     *("Actors.FindWork", "Actors.CheckRelease"),
-    *("Cluster.Members", "Cluster.Status", "Cluster.Explain", "Cluster.Changes"),
+    *("Cluster.Members", "Cluster.Status", "Cluster.Sync", "Cluster.Explain", "Cluster.Changes"),
     "Actors.Register",  # a registration ends with its node
     "Tickets.Issue",  # a ticket is signed, and not stored
     *("Multiplex.Unary", "Shortcuts.Open"),  # these carry the other methods

@@ -493,6 +493,9 @@ class Program:
     async def _lose(self, name: str, **_: Any) -> None:
         await self._locks[name][0]
 
+    async def _sync(self, **_: Any) -> None:
+        await self._client.sync()
+
     async def _ticket(self, keys: list[str], call: bool, **_: Any) -> str:
         return await self._client.ticket(*keys, call=call)
 

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from crdtmesh.cli.support.absent_members import local_time
 from crdtmesh.cli.support.client import client_command, parent_option, split_name, type_option
 from crdtmesh.cli.support.tables import echo, echo_table
 from crdtmesh.cli.support.values import message_fields
@@ -17,7 +18,7 @@ from crdtmesh.sdk.entries.json_values import plain_json
 
 if TYPE_CHECKING:
     from crdtmesh.sdk.client.client import Client
-    from crdtmesh.sdk.client.cluster import Explanation
+    from crdtmesh.sdk.client.cluster import EntryWrite, Explanation
 
 Intervals = tuple[tuple[int, int], ...]
 
@@ -29,12 +30,15 @@ Intervals = tuple[tuple[int, int], ...]
 @click.option("--peer", metavar="NODE", default="", help="Also compare the entry with this linked node.")
 @client_command
 async def command(client: Client, *, output: str, key: str, type_name: str, parent: str, peer: str) -> None:
-    """Print the CRDT metadata of an entry: stored data, dots, contexts and last writers.
+    """Show who wrote each part of an entry, and its CRDT metadata.
+
+    The first table lists the writes of registers, keys and fields, at the time of each writer's clock. A concurrent
+    write that has lost is listed until the next write of its part.
 
     Nodes that have the same entry show the same fingerprint. A replica id identifies one run of one node, and a dot
     identifies one of its updates. LIVE lists its dots in the entry. LAST is its last dot that changed the entry,
     including removals. APPLIED (E), KNOWN (C) and LOW (L) are the applied set, the known set and the trim point of the
-    whole shard. With --peer, a second table shows what only one of the two nodes has.
+    whole shard. With --peer, a further table shows what only one of the two nodes has.
     """
     system, name = split_name(key)
     found = await client.explain(system, name, type_name, parent=parent, peer=peer)
@@ -48,6 +52,9 @@ async def command(client: Client, *, output: str, key: str, type_name: str, pare
         click.echo(f"store part of {found.size_bytes} bytes, fingerprint {found.fingerprint}")
     else:
         click.echo("no state")
+    if found.writes:
+        echo_table(("PART", "NODE", "AT", "READ", "VALUE"), [_write_row(write) for write in found.writes])
+        click.echo()
     rows = [
         (
             writer.replica_id,
@@ -66,8 +73,20 @@ async def command(client: Client, *, output: str, key: str, type_name: str, pare
         _show_difference(found, found.peer, json_text(plain["peer"]["value"]))
 
 
+def _write_row(write: EntryWrite) -> tuple[str, ...]:
+    value = "(too large)" if write.is_omitted else json_text(plain_json(write.value))
+    at = local_time(round(write.at.timestamp() * 1000))
+    return write.part or "-", write.node or "?", at, "yes" if write.is_read else "no", value
+
+
 def _plain(found: Explanation) -> dict[str, Any]:
-    fields = {**dataclasses.asdict(found), "value": plain_json(found.value)}
+    from crdtmesh.sdk.client.cluster import plain_write
+
+    fields = {
+        **dataclasses.asdict(found),
+        "value": plain_json(found.value),
+        "writes": [*map(plain_write, found.writes)],
+    }
     name, parent = split_entry_key(found.key)
     if parent:
         fields |= {"name": name, "parent": parent}

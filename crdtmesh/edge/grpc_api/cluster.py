@@ -6,11 +6,13 @@ import asyncio
 from collections.abc import Mapping, Sequence
 from typing import Protocol
 
+from crdtmesh.crdts.core.values import decode
 from crdtmesh.edge.access import CALLER_ROLE, current
 from crdtmesh.edge.grpc_api.calls.context import Context, timeout_ms_of
 from crdtmesh.edge.grpc_api.calls.failures import Failed, answering
 from crdtmesh.edge.grpc_api.entry_changes import ChangesView, changes_to_proto
 from crdtmesh.edge.private_entries import refuse_private
+from crdtmesh.engine.catch_up import WAIT_MS
 from crdtmesh.identity.errors import IdentityError
 from crdtmesh.replication.outputs import EntryKey, Explanation, Intervals
 from crdtmesh.runtime.errors import ErrorCode, RuntimeRefusal
@@ -65,6 +67,13 @@ class ClusterView(Protocol):
             CopyIsBehind: the wait has timed out.
         """
 
+    async def sync(self, token: str, wait_ms: int) -> cluster_pb2.SyncResponse:
+        """Waits for at most `wait_ms` until this node has every member's earlier writes.
+
+        Raises:
+            CommitLost: this node's disk failed.
+        """
+
     async def remove_member(self, name: str, *, is_forced: bool = False) -> Sequence[str]:
         """Removes a node that is gone from the voter lists. Returns the systems whose lists contained it.
 
@@ -99,7 +108,7 @@ class ClusterView(Protocol):
         """
 
     def writer_names(self) -> Mapping[bytes, str]:
-        """Returns node names by replica id, for the members' recent runs."""
+        """Returns node names by replica id."""
 
     async def changes(self, key: EntryKey, count: int) -> ChangesView:
         """Returns up to `count` recent changes of an entry; 0 selects the default count.
@@ -144,6 +153,12 @@ class ClusterServicer(cluster_pb2_grpc.ClusterServicer):
     ) -> cluster_pb2.StatusResponse:
         """Returns this node's health."""
         return await (await self._node(context)).status(digests=request.digests)
+
+    async def Sync(self, request: cluster_pb2.SyncRequest, context: Context) -> cluster_pb2.SyncResponse:  # noqa: N802
+        """Waits for every member's earlier writes."""
+        node = await self._node(context)
+        limits_ms = filter(None, (request.wait_ms, timeout_ms_of(context)))
+        return await node.sync(request.token, min(limits_ms, default=WAIT_MS))
 
     async def RemoveMember(  # noqa: N802
         self, request: cluster_pb2.RemoveMemberRequest, context: Context
@@ -246,6 +261,16 @@ def _explanation_to_proto(found: Explanation, node: str, names: Mapping[bytes, s
                 low=writer.low,
             )
             for writer in found.writers
+        ],
+        writes=[
+            cluster_pb2.EntryWrite(
+                part=write.part,
+                node=names.get(write.replica_id, ""),
+                at_ms=write.at_ms,
+                value=None if write.data is None else values.data_from_plain(decode(write.data), is_read=True),
+                is_read=write.is_read,
+            )
+            for write in found.writes
         ],
     )
     if found.found and found.value is not None:

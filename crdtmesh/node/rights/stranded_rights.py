@@ -44,14 +44,15 @@ _CATCH_UP_NS: Final = 5_000_000_000
 # How often a process corrects its list. Without a limit, two live nodes of one name would mark each other forever.
 _WRITES_MAX: Final = 64
 
-# Beyond this many, the lists of former disks without rights are deleted, because each rollout of pods adds some.
-_FORMER_DISKS_MAX: Final = 16
+# The lists of former disks still name their writes. Beyond this many, some without rights are deleted, because each
+# rollout of pods adds more.
+_FORMER_DISKS_MAX: Final = 256
 
 _MEMBER_KEYS: Final = (DISKS_KEY, NON_VOTERS_KEY, voters_key(MESH_SYSTEM))
 
 
 class StrandedRights:
-    """Lists this node's runs, and tracks the rights of the runs that no member lists. Idle without bounded counters.
+    """Lists this node's runs, and tracks the rights of the runs that no member lists.
 
     Args:
         start_id: identifies this process.
@@ -94,6 +95,7 @@ class StrandedRights:
         """Starts the checks. Call it once the node serves, so that a start that fails writes nothing."""
         for counter in all_counters(self._engine.replica):
             self.changed(counter)
+        self._has_changes.set()
         self._task = start_task(self._watch(), name="stranded rights")
 
     def close(self) -> None:
@@ -112,8 +114,7 @@ class StrandedRights:
 
     def members_changed(self) -> None:
         """Handles a change of the running nodes or of this node's runs."""
-        if self._has_counters:
-            self._has_changes.set()
+        self._has_changes.set()
 
     def disown(self, runs: Collection[str]) -> None:
         """Stops listing earlier runs that another copy of this disk has claimed."""
@@ -184,7 +185,7 @@ class StrandedRights:
         if replica.replica_id.hex() not in self._runs:
             self._runs.append(replica.replica_id.hex())
         operations = listing(Disk(self._node, self._start, tuple(self._runs)), read_disks(replica))
-        if operations and self._has_counters and self._writes < _WRITES_MAX:
+        if operations and self._writes < _WRITES_MAX:
             self._writes += 1
             self._write(operations)
 
@@ -192,7 +193,9 @@ class StrandedRights:
         former = self._owners.former
         if len(former) > _FORMER_DISKS_MAX and self._node in self._enrolled():
             holders = {run for rights in self._unowned.values() for run in rights}
-            if removals := [Operation("remove", (disk.runs[-1],)) for disk in former if holders.isdisjoint(disk.runs)]:
+            # Sorted, so that all nodes remove the same lists.
+            spare = sorted(disk.runs[-1] for disk in former if holders.isdisjoint(disk.runs))
+            if removals := [Operation("remove", (run,)) for run in spare[: len(former) - _FORMER_DISKS_MAX]]:
                 self._write(removals)
 
     def _write(self, operations: Sequence[Operation]) -> None:

@@ -8,6 +8,7 @@ from typing import Any, Final
 from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.crdts.core.dots import ReplicaTable
 from crdtmesh.replication.agreement.registers import value_of
+from crdtmesh.replication.explain.writes import writes_of
 from crdtmesh.replication.outputs import EntryKey, Explanation, Intervals, Writer
 from crdtmesh.replication.state.entries.entry_sizes import length_of
 from crdtmesh.replication.state.entries.events import AnyType
@@ -67,7 +68,11 @@ class EntryCapture:
         data = canonical(data_type, store, table)
         fingerprint = hashlib.blake2b(data, digest_size=FINGERPRINT_BYTES).digest()
         self.found = self.found._replace(
-            found=True, value=value_of(data_type, store), size_bytes=len(data), fingerprint=fingerprint
+            found=True,
+            value=value_of(data_type, store),
+            size_bytes=len(data),
+            fingerprint=fingerprint,
+            writes=writes_of(data_type, store),
         )
 
     def _writers(self, live: CausalContext) -> tuple[Writer, ...]:

@@ -7,12 +7,15 @@ The module is long because it has a documented record for each part of a node's 
 from __future__ import annotations
 
 import dataclasses
+import datetime as dt
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
+from typing import Any
 
 from crdtmesh.common.durations import Duration
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.sdk.client.actor_lists import list_request
+from crdtmesh.sdk.entries.json_values import plain_json
 from crdtmesh.sdk.transport.messages import message_of, read
 from crdtmesh.sdk.transport.unary import Unary
 from crdtmesh.wire import values
@@ -417,7 +420,7 @@ class EntryWriter:
 
     Attributes:
         replica_id: in hex.
-        node: the name of the writer's node; empty unless it is the queried node.
+        node: the name of the writer's node; empty if it is not known.
         live: the replica's dots in the entry's store, as closed intervals. Each list has at most 100 intervals.
         live_count: the number of these dots.
         last: the last dot that is known to have touched the entry, including removals; 0 if there is none.
@@ -437,6 +440,27 @@ class EntryWriter:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class EntryWrite:
+    """One stored write of a register, a map's key or a field.
+
+    Attributes:
+        part: such as `minutes` or `zones[2].name`; empty for a register.
+        node: the name of the writer's node; empty if it is not known.
+        at: by the writer's clock, but never earlier than a write that the writer had seen.
+        value: what was written; None if `is_omitted`.
+        is_read: False for a concurrent write that has lost. It is stored until the next write of that part.
+        is_omitted: the value was left out, because the listed values exceed 1 MiB.
+    """
+
+    part: str
+    node: str
+    at: dt.datetime
+    value: PlainValue
+    is_read: bool
+    is_omitted: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Explanation:
     """The CRDT metadata of one entry on one node.
 
@@ -451,6 +475,8 @@ class Explanation:
         writers: the replicas of the shard, starting with those that wrote the entry.
         node: the node that this explanation comes from.
         peer: the same entry on the named peer. Its value is omitted if it is larger than 3 MiB.
+        writes: up to 1,000 writes of its last-writer-wins parts, and none in `peer`. Parts with a losing write come
+            first, and then the most recent parts. Within a part, the winner comes first.
     """
 
     system: str
@@ -465,6 +491,7 @@ class Explanation:
     writers: tuple[EntryWriter, ...]
     node: str = ""
     peer: Explanation | None = None
+    writes: tuple[EntryWrite, ...] = ()
 
 
 async def explanation_of(unary: Unary, key: tuple[str, str, str], peer: str, timeout: Duration | None) -> Explanation:
@@ -503,7 +530,25 @@ def _explanation(response: cluster_pb2.ExplainResponse) -> Explanation:
             for writer in response.writers
         ),
         peer=None,
+        writes=tuple(map(_write, response.writes)),
     )
+
+
+def _write(write: cluster_pb2.EntryWrite) -> EntryWrite:
+    has_value = write.HasField("value")
+    return EntryWrite(
+        part=write.part,
+        node=write.node,
+        at=dt.datetime.fromtimestamp(write.at_ms / 1000, dt.UTC),
+        value=values.plain_from_data(write.value, is_read=True) if has_value else None,
+        is_read=write.is_read,
+        is_omitted=not has_value,
+    )
+
+
+def plain_write(write: EntryWrite) -> dict[str, Any]:
+    """Returns a write as data that `json.dumps` accepts."""
+    return {**dataclasses.asdict(write), "at": write.at.isoformat(), "value": plain_json(write.value)}
 
 
 def _intervals(intervals: Iterable[cluster_pb2.DotInterval]) -> tuple[tuple[int, int], ...]:

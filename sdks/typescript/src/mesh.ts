@@ -18,7 +18,7 @@ import type { Credentials } from './credentials.js'
 import { milliseconds, TIMER_MS_MAX } from './durations.js'
 import { Entries } from './entries.js'
 import { defaultAddress } from './environment.js'
-import { MeshError as Failure, type MeshError, notApplied, Untrusted } from './errors.js'
+import { MeshError as Failure, MembersMissing, type MeshError, notApplied, Untrusted } from './errors.js'
 import type { ActorName } from './handles.js'
 import { actorKey } from './handles.js'
 import { type HistoryEvent, type HistoryOptions, history } from './history.js'
@@ -37,6 +37,7 @@ import { runningCalls, withTrace } from './tracing.js'
 import type { Transport } from './transport.js'
 import type { Value } from './values.js'
 import { Actors, type CallBatchSchema, PublishRequestSchema } from './wire/crdtmesh/v1/actors_pb.js'
+import { Cluster } from './wire/crdtmesh/v1/cluster_pb.js'
 import { State } from './wire/crdtmesh/v1/state_pb.js'
 import { Tickets } from './wire/crdtmesh/v1/tickets_pb.js'
 import type { InvocationRequest } from './wire/spawn/actors/protocol_pb.js'
@@ -403,6 +404,21 @@ export class Mesh implements Transport {
    */
   async ticket(keys: string | readonly string[], { ttl = 0, ...rights }: TicketTerms): Promise<string> {
     return (await this.ask(Tickets.method.issue, { keys: [keys].flat(), ...rights, ttlS: Math.ceil(ttl) })).ticket
+  }
+
+  /**
+   * Waits until the connected node has the writes that each member, voter or not, had at the call.
+   *
+   * @throws {MembersMissing} The timeout has passed.
+   */
+  async sync(options: Pick<CallOptions, 'timeout' | 'signal'> = {}): Promise<void> {
+    const { complete, problem, missing } = await this.ask(Cluster.method.sync, {}, options)
+    if (complete) return
+    const members = missing.map(({ name, heardAtMs }) => ({
+      name,
+      heardAt: heardAtMs ? new Date(Number(heardAtMs)) : undefined,
+    }))
+    throw new MembersMissing(problem, members)
   }
 
   /**

@@ -374,6 +374,7 @@ const commands = {
     return locks[name].ended
   },
   lose: ({ name }) => locks[name].ended,
+  sync: () => mesh.sync(),
   ticket: ({ keys, call }) => mesh.ticket(keys, { call }),
   watch({ key }) {
     watches[key] = mesh.state(`${SYSTEM}/${key}`).watch()

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.sdk.client.client import Client
 from tests.e2e.cli import crdtmesh, eventually
@@ -42,3 +44,9 @@ async def test_two_nodes_explain_one_entry_alike_and_each_knows_its_own_replica_
     assert "timeout" == silent.error()["code"]
     missing = await crdtmesh("state", "explain", "test/nothing", "--format", "json", endpoint=b.grpc)
     assert "invalid_request" == missing.error()["code"]
+
+    await crdtmesh("state", "update", "test/zone", "put", "minutes", "20", "--type", "LWWMap", endpoint=b.grpc)
+    table = await crdtmesh("state", "explain", "test/zone", endpoint=b.grpc)
+    assert re.search(r"^minutes +b +20\S+ \S+ +yes +20$", table.out, re.MULTILINE)
+    (write,) = (await crdtmesh("state", "explain", "test/zone", "--format", "json", endpoint=b.grpc)).json()["writes"]
+    assert ("minutes", "b", 20) == (write["part"], write["node"], write["value"])

@@ -57,6 +57,7 @@ METHODS = {
     "State.Update": entries.UpdateOfAnExtendedEntry,
     **because("a local read", "Actors.List, Actors.Calls, Actors.KeptCalls, Actors.FindWork, Actors.Probe"),
     **because("a local read", "Cluster.Members, Cluster.Status, Cluster.Explain, Cluster.Changes"),
+    **because("it catches up with every member", "Cluster.Sync"),
     **because("it shows what arrives, and stores nothing", "Actors.Subscribe, State.Watch"),
     **because("it carries other methods", "Multiplex.Unary, Shortcuts.Open"),
     **because("it uses the node's identity files, which are not part of the copy", "Cluster.Revoke, Tickets.Issue"),

@@ -252,6 +252,8 @@ func (p *program) do(asked command) (any, error) {
 		return nil, p.unlock(asked.Name)
 	case "lose":
 		return nil, <-p.lockOf(asked.Name).ended
+	case "sync":
+		return nil, p.mesh.Sync(ctx)
 	case "ticket":
 		return p.mesh.Ticket(ctx, crdtmesh.TicketTerms{Keys: asked.Keys, Call: asked.Call})
 	case "watch":

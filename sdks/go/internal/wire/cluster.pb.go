@@ -1405,6 +1405,139 @@ func (x *SystemStatus) GetVoters() []string {
 	return nil
 }
 
+type SyncRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The longest wait. The node always responds shortly before the call's deadline, and without either after 9 s.
+	WaitMs uint32 `protobuf:"varint,1,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
+	// The `token` of an incomplete response, to continue that sync. The members that were done then stay done, unless
+	// the node has restarted or the members have changed.
+	Token         string `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SyncRequest) Reset() {
+	*x = SyncRequest{}
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SyncRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SyncRequest) ProtoMessage() {}
+
+func (x *SyncRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SyncRequest.ProtoReflect.Descriptor instead.
+func (*SyncRequest) Descriptor() ([]byte, []int) {
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *SyncRequest) GetWaitMs() uint32 {
+	if x != nil {
+		return x.WaitMs
+	}
+	return 0
+}
+
+func (x *SyncRequest) GetToken() string {
+	if x != nil {
+		return x.Token
+	}
+	return ""
+}
+
+type SyncResponse struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Complete bool                   `protobuf:"varint,1,opt,name=complete,proto3" json:"complete,omitempty"`
+	// The members whose writes this node has, including itself.
+	Done    []string  `protobuf:"bytes,2,rep,name=done,proto3" json:"done,omitempty"`
+	Missing []*Member `protobuf:"bytes,3,rep,name=missing,proto3" json:"missing,omitempty"`
+	// Why the sync is not complete, for people.
+	Problem       string `protobuf:"bytes,4,opt,name=problem,proto3" json:"problem,omitempty"`
+	Token         string `protobuf:"bytes,5,opt,name=token,proto3" json:"token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SyncResponse) Reset() {
+	*x = SyncResponse{}
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SyncResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SyncResponse) ProtoMessage() {}
+
+func (x *SyncResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SyncResponse.ProtoReflect.Descriptor instead.
+func (*SyncResponse) Descriptor() ([]byte, []int) {
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *SyncResponse) GetComplete() bool {
+	if x != nil {
+		return x.Complete
+	}
+	return false
+}
+
+func (x *SyncResponse) GetDone() []string {
+	if x != nil {
+		return x.Done
+	}
+	return nil
+}
+
+func (x *SyncResponse) GetMissing() []*Member {
+	if x != nil {
+		return x.Missing
+	}
+	return nil
+}
+
+func (x *SyncResponse) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
+func (x *SyncResponse) GetToken() string {
+	if x != nil {
+		return x.Token
+	}
+	return ""
+}
+
 type RemoveMemberRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -1416,7 +1549,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[15]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1428,7 +1561,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[15]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1441,7 +1574,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RemoveMemberRequest) GetName() string {
@@ -1468,7 +1601,7 @@ type RemoveMemberResponse struct {
 
 func (x *RemoveMemberResponse) Reset() {
 	*x = RemoveMemberResponse{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[16]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1480,7 +1613,7 @@ func (x *RemoveMemberResponse) String() string {
 func (*RemoveMemberResponse) ProtoMessage() {}
 
 func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[16]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1493,7 +1626,7 @@ func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberResponse.ProtoReflect.Descriptor instead.
 func (*RemoveMemberResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RemoveMemberResponse) GetSystems() []string {
@@ -1515,7 +1648,7 @@ type ReclaimRequest struct {
 
 func (x *ReclaimRequest) Reset() {
 	*x = ReclaimRequest{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[17]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1527,7 +1660,7 @@ func (x *ReclaimRequest) String() string {
 func (*ReclaimRequest) ProtoMessage() {}
 
 func (x *ReclaimRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[17]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1540,7 +1673,7 @@ func (x *ReclaimRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReclaimRequest.ProtoReflect.Descriptor instead.
 func (*ReclaimRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ReclaimRequest) GetDryRun() bool {
@@ -1572,7 +1705,7 @@ type ReclaimResponse struct {
 
 func (x *ReclaimResponse) Reset() {
 	*x = ReclaimResponse{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[18]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1584,7 +1717,7 @@ func (x *ReclaimResponse) String() string {
 func (*ReclaimResponse) ProtoMessage() {}
 
 func (x *ReclaimResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[18]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1597,7 +1730,7 @@ func (x *ReclaimResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReclaimResponse.ProtoReflect.Descriptor instead.
 func (*ReclaimResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ReclaimResponse) GetCounters() []*StrandedCounter {
@@ -1641,7 +1774,7 @@ type StrandedCounter struct {
 
 func (x *StrandedCounter) Reset() {
 	*x = StrandedCounter{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[19]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1653,7 +1786,7 @@ func (x *StrandedCounter) String() string {
 func (*StrandedCounter) ProtoMessage() {}
 
 func (x *StrandedCounter) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[19]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1666,7 +1799,7 @@ func (x *StrandedCounter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StrandedCounter.ProtoReflect.Descriptor instead.
 func (*StrandedCounter) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *StrandedCounter) GetSystem() string {
@@ -1709,7 +1842,7 @@ type RevokeRequest struct {
 
 func (x *RevokeRequest) Reset() {
 	*x = RevokeRequest{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[20]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1721,7 +1854,7 @@ func (x *RevokeRequest) String() string {
 func (*RevokeRequest) ProtoMessage() {}
 
 func (x *RevokeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[20]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1734,7 +1867,7 @@ func (x *RevokeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeRequest.ProtoReflect.Descriptor instead.
 func (*RevokeRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *RevokeRequest) GetRecords() string {
@@ -1767,7 +1900,7 @@ type RevokeResponse struct {
 
 func (x *RevokeResponse) Reset() {
 	*x = RevokeResponse{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[21]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1779,7 +1912,7 @@ func (x *RevokeResponse) String() string {
 func (*RevokeResponse) ProtoMessage() {}
 
 func (x *RevokeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[21]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1792,7 +1925,7 @@ func (x *RevokeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeResponse.ProtoReflect.Descriptor instead.
 func (*RevokeResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *RevokeResponse) GetRecords() string {
@@ -1833,7 +1966,7 @@ type LeaveRequest struct {
 
 func (x *LeaveRequest) Reset() {
 	*x = LeaveRequest{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[22]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1845,7 +1978,7 @@ func (x *LeaveRequest) String() string {
 func (*LeaveRequest) ProtoMessage() {}
 
 func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[22]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1858,7 +1991,7 @@ func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveRequest.ProtoReflect.Descriptor instead.
 func (*LeaveRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *LeaveRequest) GetForce() bool {
@@ -1876,7 +2009,7 @@ type LeaveResponse struct {
 
 func (x *LeaveResponse) Reset() {
 	*x = LeaveResponse{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[23]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1888,7 +2021,7 @@ func (x *LeaveResponse) String() string {
 func (*LeaveResponse) ProtoMessage() {}
 
 func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[23]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1901,7 +2034,7 @@ func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveResponse.ProtoReflect.Descriptor instead.
 func (*LeaveResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{23}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 type ExplainRequest struct {
@@ -1916,7 +2049,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[24]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1928,7 +2061,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[24]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1941,7 +2074,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{24}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ExplainRequest) GetKey() *StateKey {
@@ -1976,14 +2109,17 @@ type ExplainResponse struct {
 	// The node that this explanation comes from.
 	Node string `protobuf:"bytes,9,opt,name=node,proto3" json:"node,omitempty"`
 	// The same entry on the named peer. Its value is omitted if it is larger than 3 MiB.
-	Peer          *ExplainResponse `protobuf:"bytes,10,opt,name=peer,proto3" json:"peer,omitempty"`
+	Peer *ExplainResponse `protobuf:"bytes,10,opt,name=peer,proto3" json:"peer,omitempty"`
+	// The stored writes of its last-writer-wins parts; 1,000 at most, and none in `peer`. Parts with a losing write come
+	// first, and then the most recent parts. Within a part, the winner comes first.
+	Writes        []*EntryWrite `protobuf:"bytes,11,rep,name=writes,proto3" json:"writes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ExplainResponse) Reset() {
 	*x = ExplainResponse{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[25]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1995,7 +2131,7 @@ func (x *ExplainResponse) String() string {
 func (*ExplainResponse) ProtoMessage() {}
 
 func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[25]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2008,7 +2144,7 @@ func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse.ProtoReflect.Descriptor instead.
 func (*ExplainResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{25}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ExplainResponse) GetKey() *StateKey {
@@ -2081,12 +2217,101 @@ func (x *ExplainResponse) GetPeer() *ExplainResponse {
 	return nil
 }
 
+func (x *ExplainResponse) GetWrites() []*EntryWrite {
+	if x != nil {
+		return x.Writes
+	}
+	return nil
+}
+
+// One stored write of a register, a map's key or a field.
+type EntryWrite struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Such as "minutes" or "zones[2].name"; empty for a register.
+	Part string `protobuf:"bytes,1,opt,name=part,proto3" json:"part,omitempty"`
+	// The name of the writer's node; empty if it is not known.
+	Node string `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
+	// By the writer's clock, in milliseconds since 1970. It is never earlier than a write that the writer had seen.
+	AtMs int64 `protobuf:"varint,3,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
+	// Absent once the listed values exceed 1 MiB.
+	Value *Data `protobuf:"bytes,4,opt,name=value,proto3" json:"value,omitempty"`
+	// False for a concurrent write that has lost. It is stored until the next write of that part.
+	IsRead        bool `protobuf:"varint,5,opt,name=is_read,json=isRead,proto3" json:"is_read,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EntryWrite) Reset() {
+	*x = EntryWrite{}
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EntryWrite) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EntryWrite) ProtoMessage() {}
+
+func (x *EntryWrite) ProtoReflect() protoreflect.Message {
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EntryWrite.ProtoReflect.Descriptor instead.
+func (*EntryWrite) Descriptor() ([]byte, []int) {
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *EntryWrite) GetPart() string {
+	if x != nil {
+		return x.Part
+	}
+	return ""
+}
+
+func (x *EntryWrite) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *EntryWrite) GetAtMs() int64 {
+	if x != nil {
+		return x.AtMs
+	}
+	return 0
+}
+
+func (x *EntryWrite) GetValue() *Data {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
+func (x *EntryWrite) GetIsRead() bool {
+	if x != nil {
+		return x.IsRead
+	}
+	return false
+}
+
 // What this node knows of the dots of one replica id, which is one run of one node.
 type EntryWriter struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Hex.
 	ReplicaId string `protobuf:"bytes,1,opt,name=replica_id,json=replicaId,proto3" json:"replica_id,omitempty"`
-	// The name of that node. Known only for this node itself and for the named peer.
+	// The name of that node; empty if it is not known.
 	Node string `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
 	// The replica's dots in the entry's store. Each list of intervals has at most 100 items.
 	Live      []*DotInterval `protobuf:"bytes,3,rep,name=live,proto3" json:"live,omitempty"`
@@ -2105,7 +2330,7 @@ type EntryWriter struct {
 
 func (x *EntryWriter) Reset() {
 	*x = EntryWriter{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[26]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2117,7 +2342,7 @@ func (x *EntryWriter) String() string {
 func (*EntryWriter) ProtoMessage() {}
 
 func (x *EntryWriter) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[26]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2130,7 +2355,7 @@ func (x *EntryWriter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntryWriter.ProtoReflect.Descriptor instead.
 func (*EntryWriter) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{26}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *EntryWriter) GetReplicaId() string {
@@ -2199,7 +2424,7 @@ type DotInterval struct {
 
 func (x *DotInterval) Reset() {
 	*x = DotInterval{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[27]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2211,7 +2436,7 @@ func (x *DotInterval) String() string {
 func (*DotInterval) ProtoMessage() {}
 
 func (x *DotInterval) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[27]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2224,7 +2449,7 @@ func (x *DotInterval) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DotInterval.ProtoReflect.Descriptor instead.
 func (*DotInterval) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{27}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *DotInterval) GetFirst() uint64 {
@@ -2253,7 +2478,7 @@ type ChangesRequest struct {
 
 func (x *ChangesRequest) Reset() {
 	*x = ChangesRequest{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[28]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2265,7 +2490,7 @@ func (x *ChangesRequest) String() string {
 func (*ChangesRequest) ProtoMessage() {}
 
 func (x *ChangesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[28]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2278,7 +2503,7 @@ func (x *ChangesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangesRequest.ProtoReflect.Descriptor instead.
 func (*ChangesRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{28}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ChangesRequest) GetKey() *StateKey {
@@ -2308,7 +2533,7 @@ type ChangesResponse struct {
 
 func (x *ChangesResponse) Reset() {
 	*x = ChangesResponse{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[29]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2320,7 +2545,7 @@ func (x *ChangesResponse) String() string {
 func (*ChangesResponse) ProtoMessage() {}
 
 func (x *ChangesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[29]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2333,7 +2558,7 @@ func (x *ChangesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangesResponse.ProtoReflect.Descriptor instead.
 func (*ChangesResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{29}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ChangesResponse) GetKey() *StateKey {
@@ -2379,7 +2604,7 @@ type EntryChange struct {
 
 func (x *EntryChange) Reset() {
 	*x = EntryChange{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[30]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2391,7 +2616,7 @@ func (x *EntryChange) String() string {
 func (*EntryChange) ProtoMessage() {}
 
 func (x *EntryChange) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[30]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2404,7 +2629,7 @@ func (x *EntryChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntryChange.ProtoReflect.Descriptor instead.
 func (*EntryChange) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{30}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *EntryChange) GetAtMs() int64 {
@@ -2466,7 +2691,7 @@ type Revision struct {
 
 func (x *Revision) Reset() {
 	*x = Revision{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[31]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2478,7 +2703,7 @@ func (x *Revision) String() string {
 func (*Revision) ProtoMessage() {}
 
 func (x *Revision) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[31]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2491,7 +2716,7 @@ func (x *Revision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revision.ProtoReflect.Descriptor instead.
 func (*Revision) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{31}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Revision) GetNumber() uint64 {
@@ -2532,7 +2757,7 @@ type WorkStatus struct {
 
 func (x *WorkStatus) Reset() {
 	*x = WorkStatus{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[32]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2544,7 +2769,7 @@ func (x *WorkStatus) String() string {
 func (*WorkStatus) ProtoMessage() {}
 
 func (x *WorkStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[32]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2557,7 +2782,7 @@ func (x *WorkStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkStatus.ProtoReflect.Descriptor instead.
 func (*WorkStatus) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{32}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *WorkStatus) GetKind() string {
@@ -2644,7 +2869,7 @@ type SourceLag struct {
 
 func (x *SourceLag) Reset() {
 	*x = SourceLag{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[33]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2656,7 +2881,7 @@ func (x *SourceLag) String() string {
 func (*SourceLag) ProtoMessage() {}
 
 func (x *SourceLag) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[33]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2669,7 +2894,7 @@ func (x *SourceLag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SourceLag.ProtoReflect.Descriptor instead.
 func (*SourceLag) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{33}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *SourceLag) GetSystem() string {
@@ -2854,7 +3079,16 @@ const file_crdtmesh_v1_cluster_proto_rawDesc = "" +
 	"\aentries\x18\x02 \x01(\x04R\aentries\x12\x16\n" +
 	"\x06events\x18\x03 \x01(\x04R\x06events\x12\x16\n" +
 	"\x06digest\x18\x04 \x01(\tR\x06digest\x12\x16\n" +
-	"\x06voters\x18\x05 \x03(\tR\x06voters\"?\n" +
+	"\x06voters\x18\x05 \x03(\tR\x06voters\"<\n" +
+	"\vSyncRequest\x12\x17\n" +
+	"\await_ms\x18\x01 \x01(\rR\x06waitMs\x12\x14\n" +
+	"\x05token\x18\x02 \x01(\tR\x05token\"\x9d\x01\n" +
+	"\fSyncResponse\x12\x1a\n" +
+	"\bcomplete\x18\x01 \x01(\bR\bcomplete\x12\x12\n" +
+	"\x04done\x18\x02 \x03(\tR\x04done\x12-\n" +
+	"\amissing\x18\x03 \x03(\v2\x13.crdtmesh.v1.MemberR\amissing\x12\x18\n" +
+	"\aproblem\x18\x04 \x01(\tR\aproblem\x12\x14\n" +
+	"\x05token\x18\x05 \x01(\tR\x05token\"?\n" +
 	"\x13RemoveMemberRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05force\x18\x02 \x01(\bR\x05force\"0\n" +
@@ -2887,7 +3121,7 @@ const file_crdtmesh_v1_cluster_proto_rawDesc = "" +
 	"\rLeaveResponse\"M\n" +
 	"\x0eExplainRequest\x12'\n" +
 	"\x03key\x18\x01 \x01(\v2\x15.crdtmesh.v1.StateKeyR\x03key\x12\x12\n" +
-	"\x04peer\x18\x02 \x01(\tR\x04peer\"\xe5\x02\n" +
+	"\x04peer\x18\x02 \x01(\tR\x04peer\"\x96\x03\n" +
 	"\x0fExplainResponse\x12'\n" +
 	"\x03key\x18\x01 \x01(\v2\x15.crdtmesh.v1.StateKeyR\x03key\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\rR\x05shard\x12\x14\n" +
@@ -2900,7 +3134,15 @@ const file_crdtmesh_v1_cluster_proto_rawDesc = "" +
 	"\awriters\x18\b \x03(\v2\x18.crdtmesh.v1.EntryWriterR\awriters\x12\x12\n" +
 	"\x04node\x18\t \x01(\tR\x04node\x120\n" +
 	"\x04peer\x18\n" +
-	" \x01(\v2\x1c.crdtmesh.v1.ExplainResponseR\x04peer\"\x97\x02\n" +
+	" \x01(\v2\x1c.crdtmesh.v1.ExplainResponseR\x04peer\x12/\n" +
+	"\x06writes\x18\v \x03(\v2\x17.crdtmesh.v1.EntryWriteR\x06writes\"\x8b\x01\n" +
+	"\n" +
+	"EntryWrite\x12\x12\n" +
+	"\x04part\x18\x01 \x01(\tR\x04part\x12\x12\n" +
+	"\x04node\x18\x02 \x01(\tR\x04node\x12\x13\n" +
+	"\x05at_ms\x18\x03 \x01(\x03R\x04atMs\x12'\n" +
+	"\x05value\x18\x04 \x01(\v2\x11.crdtmesh.v1.DataR\x05value\x12\x17\n" +
+	"\ais_read\x18\x05 \x01(\bR\x06isRead\"\x97\x02\n" +
 	"\vEntryWriter\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x01 \x01(\tR\treplicaId\x12\x12\n" +
@@ -2953,10 +3195,11 @@ const file_crdtmesh_v1_cluster_proto_rawDesc = "" +
 	"\boldest_s\x18\x05 \x01(\x01R\aoldestS\x12\x18\n" +
 	"\aproblem\x18\x06 \x01(\tR\aproblem\x12\x1f\n" +
 	"\vlower_bound\x18\a \x01(\bR\n" +
-	"lowerBound2\xbc\x04\n" +
+	"lowerBound2\xf9\x04\n" +
 	"\aCluster\x12D\n" +
 	"\aMembers\x12\x1b.crdtmesh.v1.MembersRequest\x1a\x1c.crdtmesh.v1.MembersResponse\x12A\n" +
-	"\x06Status\x12\x1a.crdtmesh.v1.StatusRequest\x1a\x1b.crdtmesh.v1.StatusResponse\x12S\n" +
+	"\x06Status\x12\x1a.crdtmesh.v1.StatusRequest\x1a\x1b.crdtmesh.v1.StatusResponse\x12;\n" +
+	"\x04Sync\x12\x18.crdtmesh.v1.SyncRequest\x1a\x19.crdtmesh.v1.SyncResponse\x12S\n" +
 	"\fRemoveMember\x12 .crdtmesh.v1.RemoveMemberRequest\x1a!.crdtmesh.v1.RemoveMemberResponse\x12A\n" +
 	"\x06Revoke\x12\x1a.crdtmesh.v1.RevokeRequest\x1a\x1b.crdtmesh.v1.RevokeResponse\x12D\n" +
 	"\aReclaim\x12\x1b.crdtmesh.v1.ReclaimRequest\x1a\x1c.crdtmesh.v1.ReclaimResponse\x12D\n" +
@@ -2976,7 +3219,7 @@ func file_crdtmesh_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_crdtmesh_v1_cluster_proto_rawDescData
 }
 
-var file_crdtmesh_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
+var file_crdtmesh_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 40)
 var file_crdtmesh_v1_cluster_proto_goTypes = []any{
 	(*MembersRequest)(nil),       // 0: crdtmesh.v1.MembersRequest
 	(*MembersResponse)(nil),      // 1: crdtmesh.v1.MembersResponse
@@ -2993,87 +3236,96 @@ var file_crdtmesh_v1_cluster_proto_goTypes = []any{
 	(*SecurityStatus)(nil),       // 12: crdtmesh.v1.SecurityStatus
 	(*PeerStatus)(nil),           // 13: crdtmesh.v1.PeerStatus
 	(*SystemStatus)(nil),         // 14: crdtmesh.v1.SystemStatus
-	(*RemoveMemberRequest)(nil),  // 15: crdtmesh.v1.RemoveMemberRequest
-	(*RemoveMemberResponse)(nil), // 16: crdtmesh.v1.RemoveMemberResponse
-	(*ReclaimRequest)(nil),       // 17: crdtmesh.v1.ReclaimRequest
-	(*ReclaimResponse)(nil),      // 18: crdtmesh.v1.ReclaimResponse
-	(*StrandedCounter)(nil),      // 19: crdtmesh.v1.StrandedCounter
-	(*RevokeRequest)(nil),        // 20: crdtmesh.v1.RevokeRequest
-	(*RevokeResponse)(nil),       // 21: crdtmesh.v1.RevokeResponse
-	(*LeaveRequest)(nil),         // 22: crdtmesh.v1.LeaveRequest
-	(*LeaveResponse)(nil),        // 23: crdtmesh.v1.LeaveResponse
-	(*ExplainRequest)(nil),       // 24: crdtmesh.v1.ExplainRequest
-	(*ExplainResponse)(nil),      // 25: crdtmesh.v1.ExplainResponse
-	(*EntryWriter)(nil),          // 26: crdtmesh.v1.EntryWriter
-	(*DotInterval)(nil),          // 27: crdtmesh.v1.DotInterval
-	(*ChangesRequest)(nil),       // 28: crdtmesh.v1.ChangesRequest
-	(*ChangesResponse)(nil),      // 29: crdtmesh.v1.ChangesResponse
-	(*EntryChange)(nil),          // 30: crdtmesh.v1.EntryChange
-	(*Revision)(nil),             // 31: crdtmesh.v1.Revision
-	(*WorkStatus)(nil),           // 32: crdtmesh.v1.WorkStatus
-	(*SourceLag)(nil),            // 33: crdtmesh.v1.SourceLag
-	nil,                          // 34: crdtmesh.v1.Member.TagsEntry
-	nil,                          // 35: crdtmesh.v1.StatusResponse.CountersEntry
-	nil,                          // 36: crdtmesh.v1.StatusResponse.AwaitedMembersEntry
-	(*StateKey)(nil),             // 37: crdtmesh.v1.StateKey
-	(*Value)(nil),                // 38: crdtmesh.v1.Value
+	(*SyncRequest)(nil),          // 15: crdtmesh.v1.SyncRequest
+	(*SyncResponse)(nil),         // 16: crdtmesh.v1.SyncResponse
+	(*RemoveMemberRequest)(nil),  // 17: crdtmesh.v1.RemoveMemberRequest
+	(*RemoveMemberResponse)(nil), // 18: crdtmesh.v1.RemoveMemberResponse
+	(*ReclaimRequest)(nil),       // 19: crdtmesh.v1.ReclaimRequest
+	(*ReclaimResponse)(nil),      // 20: crdtmesh.v1.ReclaimResponse
+	(*StrandedCounter)(nil),      // 21: crdtmesh.v1.StrandedCounter
+	(*RevokeRequest)(nil),        // 22: crdtmesh.v1.RevokeRequest
+	(*RevokeResponse)(nil),       // 23: crdtmesh.v1.RevokeResponse
+	(*LeaveRequest)(nil),         // 24: crdtmesh.v1.LeaveRequest
+	(*LeaveResponse)(nil),        // 25: crdtmesh.v1.LeaveResponse
+	(*ExplainRequest)(nil),       // 26: crdtmesh.v1.ExplainRequest
+	(*ExplainResponse)(nil),      // 27: crdtmesh.v1.ExplainResponse
+	(*EntryWrite)(nil),           // 28: crdtmesh.v1.EntryWrite
+	(*EntryWriter)(nil),          // 29: crdtmesh.v1.EntryWriter
+	(*DotInterval)(nil),          // 30: crdtmesh.v1.DotInterval
+	(*ChangesRequest)(nil),       // 31: crdtmesh.v1.ChangesRequest
+	(*ChangesResponse)(nil),      // 32: crdtmesh.v1.ChangesResponse
+	(*EntryChange)(nil),          // 33: crdtmesh.v1.EntryChange
+	(*Revision)(nil),             // 34: crdtmesh.v1.Revision
+	(*WorkStatus)(nil),           // 35: crdtmesh.v1.WorkStatus
+	(*SourceLag)(nil),            // 36: crdtmesh.v1.SourceLag
+	nil,                          // 37: crdtmesh.v1.Member.TagsEntry
+	nil,                          // 38: crdtmesh.v1.StatusResponse.CountersEntry
+	nil,                          // 39: crdtmesh.v1.StatusResponse.AwaitedMembersEntry
+	(*StateKey)(nil),             // 40: crdtmesh.v1.StateKey
+	(*Value)(nil),                // 41: crdtmesh.v1.Value
+	(*Data)(nil),                 // 42: crdtmesh.v1.Data
 }
 var file_crdtmesh_v1_cluster_proto_depIdxs = []int32{
 	2,  // 0: crdtmesh.v1.MembersResponse.members:type_name -> crdtmesh.v1.Member
-	34, // 1: crdtmesh.v1.Member.tags:type_name -> crdtmesh.v1.Member.TagsEntry
+	37, // 1: crdtmesh.v1.Member.tags:type_name -> crdtmesh.v1.Member.TagsEntry
 	13, // 2: crdtmesh.v1.StatusResponse.peers:type_name -> crdtmesh.v1.PeerStatus
 	14, // 3: crdtmesh.v1.StatusResponse.systems:type_name -> crdtmesh.v1.SystemStatus
-	35, // 4: crdtmesh.v1.StatusResponse.counters:type_name -> crdtmesh.v1.StatusResponse.CountersEntry
+	38, // 4: crdtmesh.v1.StatusResponse.counters:type_name -> crdtmesh.v1.StatusResponse.CountersEntry
 	12, // 5: crdtmesh.v1.StatusResponse.security:type_name -> crdtmesh.v1.SecurityStatus
 	10, // 6: crdtmesh.v1.StatusResponse.lags:type_name -> crdtmesh.v1.PeerLag
 	11, // 7: crdtmesh.v1.StatusResponse.majority:type_name -> crdtmesh.v1.MajorityStatus
 	8,  // 8: crdtmesh.v1.StatusResponse.storage:type_name -> crdtmesh.v1.StorageStatus
-	32, // 9: crdtmesh.v1.StatusResponse.work:type_name -> crdtmesh.v1.WorkStatus
-	33, // 10: crdtmesh.v1.StatusResponse.consumer_lags:type_name -> crdtmesh.v1.SourceLag
-	33, // 11: crdtmesh.v1.StatusResponse.projection_lags:type_name -> crdtmesh.v1.SourceLag
+	35, // 9: crdtmesh.v1.StatusResponse.work:type_name -> crdtmesh.v1.WorkStatus
+	36, // 10: crdtmesh.v1.StatusResponse.consumer_lags:type_name -> crdtmesh.v1.SourceLag
+	36, // 11: crdtmesh.v1.StatusResponse.projection_lags:type_name -> crdtmesh.v1.SourceLag
 	7,  // 12: crdtmesh.v1.StatusResponse.remotes:type_name -> crdtmesh.v1.RemoteStatus
 	6,  // 13: crdtmesh.v1.StatusResponse.pauses:type_name -> crdtmesh.v1.PauseStatus
-	36, // 14: crdtmesh.v1.StatusResponse.awaited_members:type_name -> crdtmesh.v1.StatusResponse.AwaitedMembersEntry
+	39, // 14: crdtmesh.v1.StatusResponse.awaited_members:type_name -> crdtmesh.v1.StatusResponse.AwaitedMembersEntry
 	5,  // 15: crdtmesh.v1.StatusResponse.standing:type_name -> crdtmesh.v1.StandingStatus
 	2,  // 16: crdtmesh.v1.StatusResponse.absent:type_name -> crdtmesh.v1.Member
 	9,  // 17: crdtmesh.v1.StorageStatus.unheld:type_name -> crdtmesh.v1.UnheldStore
-	19, // 18: crdtmesh.v1.ReclaimResponse.counters:type_name -> crdtmesh.v1.StrandedCounter
-	37, // 19: crdtmesh.v1.ExplainRequest.key:type_name -> crdtmesh.v1.StateKey
-	37, // 20: crdtmesh.v1.ExplainResponse.key:type_name -> crdtmesh.v1.StateKey
-	38, // 21: crdtmesh.v1.ExplainResponse.value:type_name -> crdtmesh.v1.Value
-	26, // 22: crdtmesh.v1.ExplainResponse.writers:type_name -> crdtmesh.v1.EntryWriter
-	25, // 23: crdtmesh.v1.ExplainResponse.peer:type_name -> crdtmesh.v1.ExplainResponse
-	27, // 24: crdtmesh.v1.EntryWriter.live:type_name -> crdtmesh.v1.DotInterval
-	27, // 25: crdtmesh.v1.EntryWriter.applied:type_name -> crdtmesh.v1.DotInterval
-	27, // 26: crdtmesh.v1.EntryWriter.known:type_name -> crdtmesh.v1.DotInterval
-	37, // 27: crdtmesh.v1.ChangesRequest.key:type_name -> crdtmesh.v1.StateKey
-	37, // 28: crdtmesh.v1.ChangesResponse.key:type_name -> crdtmesh.v1.StateKey
-	30, // 29: crdtmesh.v1.ChangesResponse.changes:type_name -> crdtmesh.v1.EntryChange
-	31, // 30: crdtmesh.v1.ChangesResponse.revisions:type_name -> crdtmesh.v1.Revision
-	38, // 31: crdtmesh.v1.EntryChange.before:type_name -> crdtmesh.v1.Value
-	38, // 32: crdtmesh.v1.EntryChange.after:type_name -> crdtmesh.v1.Value
-	38, // 33: crdtmesh.v1.Revision.value:type_name -> crdtmesh.v1.Value
-	0,  // 34: crdtmesh.v1.Cluster.Members:input_type -> crdtmesh.v1.MembersRequest
-	3,  // 35: crdtmesh.v1.Cluster.Status:input_type -> crdtmesh.v1.StatusRequest
-	15, // 36: crdtmesh.v1.Cluster.RemoveMember:input_type -> crdtmesh.v1.RemoveMemberRequest
-	20, // 37: crdtmesh.v1.Cluster.Revoke:input_type -> crdtmesh.v1.RevokeRequest
-	17, // 38: crdtmesh.v1.Cluster.Reclaim:input_type -> crdtmesh.v1.ReclaimRequest
-	24, // 39: crdtmesh.v1.Cluster.Explain:input_type -> crdtmesh.v1.ExplainRequest
-	28, // 40: crdtmesh.v1.Cluster.Changes:input_type -> crdtmesh.v1.ChangesRequest
-	22, // 41: crdtmesh.v1.Cluster.Leave:input_type -> crdtmesh.v1.LeaveRequest
-	1,  // 42: crdtmesh.v1.Cluster.Members:output_type -> crdtmesh.v1.MembersResponse
-	4,  // 43: crdtmesh.v1.Cluster.Status:output_type -> crdtmesh.v1.StatusResponse
-	16, // 44: crdtmesh.v1.Cluster.RemoveMember:output_type -> crdtmesh.v1.RemoveMemberResponse
-	21, // 45: crdtmesh.v1.Cluster.Revoke:output_type -> crdtmesh.v1.RevokeResponse
-	18, // 46: crdtmesh.v1.Cluster.Reclaim:output_type -> crdtmesh.v1.ReclaimResponse
-	25, // 47: crdtmesh.v1.Cluster.Explain:output_type -> crdtmesh.v1.ExplainResponse
-	29, // 48: crdtmesh.v1.Cluster.Changes:output_type -> crdtmesh.v1.ChangesResponse
-	23, // 49: crdtmesh.v1.Cluster.Leave:output_type -> crdtmesh.v1.LeaveResponse
-	42, // [42:50] is the sub-list for method output_type
-	34, // [34:42] is the sub-list for method input_type
-	34, // [34:34] is the sub-list for extension type_name
-	34, // [34:34] is the sub-list for extension extendee
-	0,  // [0:34] is the sub-list for field type_name
+	2,  // 18: crdtmesh.v1.SyncResponse.missing:type_name -> crdtmesh.v1.Member
+	21, // 19: crdtmesh.v1.ReclaimResponse.counters:type_name -> crdtmesh.v1.StrandedCounter
+	40, // 20: crdtmesh.v1.ExplainRequest.key:type_name -> crdtmesh.v1.StateKey
+	40, // 21: crdtmesh.v1.ExplainResponse.key:type_name -> crdtmesh.v1.StateKey
+	41, // 22: crdtmesh.v1.ExplainResponse.value:type_name -> crdtmesh.v1.Value
+	29, // 23: crdtmesh.v1.ExplainResponse.writers:type_name -> crdtmesh.v1.EntryWriter
+	27, // 24: crdtmesh.v1.ExplainResponse.peer:type_name -> crdtmesh.v1.ExplainResponse
+	28, // 25: crdtmesh.v1.ExplainResponse.writes:type_name -> crdtmesh.v1.EntryWrite
+	42, // 26: crdtmesh.v1.EntryWrite.value:type_name -> crdtmesh.v1.Data
+	30, // 27: crdtmesh.v1.EntryWriter.live:type_name -> crdtmesh.v1.DotInterval
+	30, // 28: crdtmesh.v1.EntryWriter.applied:type_name -> crdtmesh.v1.DotInterval
+	30, // 29: crdtmesh.v1.EntryWriter.known:type_name -> crdtmesh.v1.DotInterval
+	40, // 30: crdtmesh.v1.ChangesRequest.key:type_name -> crdtmesh.v1.StateKey
+	40, // 31: crdtmesh.v1.ChangesResponse.key:type_name -> crdtmesh.v1.StateKey
+	33, // 32: crdtmesh.v1.ChangesResponse.changes:type_name -> crdtmesh.v1.EntryChange
+	34, // 33: crdtmesh.v1.ChangesResponse.revisions:type_name -> crdtmesh.v1.Revision
+	41, // 34: crdtmesh.v1.EntryChange.before:type_name -> crdtmesh.v1.Value
+	41, // 35: crdtmesh.v1.EntryChange.after:type_name -> crdtmesh.v1.Value
+	41, // 36: crdtmesh.v1.Revision.value:type_name -> crdtmesh.v1.Value
+	0,  // 37: crdtmesh.v1.Cluster.Members:input_type -> crdtmesh.v1.MembersRequest
+	3,  // 38: crdtmesh.v1.Cluster.Status:input_type -> crdtmesh.v1.StatusRequest
+	15, // 39: crdtmesh.v1.Cluster.Sync:input_type -> crdtmesh.v1.SyncRequest
+	17, // 40: crdtmesh.v1.Cluster.RemoveMember:input_type -> crdtmesh.v1.RemoveMemberRequest
+	22, // 41: crdtmesh.v1.Cluster.Revoke:input_type -> crdtmesh.v1.RevokeRequest
+	19, // 42: crdtmesh.v1.Cluster.Reclaim:input_type -> crdtmesh.v1.ReclaimRequest
+	26, // 43: crdtmesh.v1.Cluster.Explain:input_type -> crdtmesh.v1.ExplainRequest
+	31, // 44: crdtmesh.v1.Cluster.Changes:input_type -> crdtmesh.v1.ChangesRequest
+	24, // 45: crdtmesh.v1.Cluster.Leave:input_type -> crdtmesh.v1.LeaveRequest
+	1,  // 46: crdtmesh.v1.Cluster.Members:output_type -> crdtmesh.v1.MembersResponse
+	4,  // 47: crdtmesh.v1.Cluster.Status:output_type -> crdtmesh.v1.StatusResponse
+	16, // 48: crdtmesh.v1.Cluster.Sync:output_type -> crdtmesh.v1.SyncResponse
+	18, // 49: crdtmesh.v1.Cluster.RemoveMember:output_type -> crdtmesh.v1.RemoveMemberResponse
+	23, // 50: crdtmesh.v1.Cluster.Revoke:output_type -> crdtmesh.v1.RevokeResponse
+	20, // 51: crdtmesh.v1.Cluster.Reclaim:output_type -> crdtmesh.v1.ReclaimResponse
+	27, // 52: crdtmesh.v1.Cluster.Explain:output_type -> crdtmesh.v1.ExplainResponse
+	32, // 53: crdtmesh.v1.Cluster.Changes:output_type -> crdtmesh.v1.ChangesResponse
+	25, // 54: crdtmesh.v1.Cluster.Leave:output_type -> crdtmesh.v1.LeaveResponse
+	46, // [46:55] is the sub-list for method output_type
+	37, // [37:46] is the sub-list for method input_type
+	37, // [37:37] is the sub-list for extension type_name
+	37, // [37:37] is the sub-list for extension extendee
+	0,  // [0:37] is the sub-list for field type_name
 }
 
 func init() { file_crdtmesh_v1_cluster_proto_init() }
@@ -3090,7 +3342,7 @@ func file_crdtmesh_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_crdtmesh_v1_cluster_proto_rawDesc), len(file_crdtmesh_v1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   37,
+			NumMessages:   40,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

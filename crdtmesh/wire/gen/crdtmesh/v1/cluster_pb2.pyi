@@ -283,6 +283,28 @@ class SystemStatus(_message.Message):
     voters: _containers.RepeatedScalarFieldContainer[str]
     def __init__(self, system: _Optional[str] = ..., entries: _Optional[int] = ..., events: _Optional[int] = ..., digest: _Optional[str] = ..., voters: _Optional[_Iterable[str]] = ...) -> None: ...
 
+class SyncRequest(_message.Message):
+    __slots__ = ("wait_ms", "token")
+    WAIT_MS_FIELD_NUMBER: _ClassVar[int]
+    TOKEN_FIELD_NUMBER: _ClassVar[int]
+    wait_ms: int
+    token: str
+    def __init__(self, wait_ms: _Optional[int] = ..., token: _Optional[str] = ...) -> None: ...
+
+class SyncResponse(_message.Message):
+    __slots__ = ("complete", "done", "missing", "problem", "token")
+    COMPLETE_FIELD_NUMBER: _ClassVar[int]
+    DONE_FIELD_NUMBER: _ClassVar[int]
+    MISSING_FIELD_NUMBER: _ClassVar[int]
+    PROBLEM_FIELD_NUMBER: _ClassVar[int]
+    TOKEN_FIELD_NUMBER: _ClassVar[int]
+    complete: bool
+    done: _containers.RepeatedScalarFieldContainer[str]
+    missing: _containers.RepeatedCompositeFieldContainer[Member]
+    problem: str
+    token: str
+    def __init__(self, complete: _Optional[bool] = ..., done: _Optional[_Iterable[str]] = ..., missing: _Optional[_Iterable[_Union[Member, _Mapping]]] = ..., problem: _Optional[str] = ..., token: _Optional[str] = ...) -> None: ...
+
 class RemoveMemberRequest(_message.Message):
     __slots__ = ("name", "force")
     NAME_FIELD_NUMBER: _ClassVar[int]
@@ -368,7 +390,7 @@ class ExplainRequest(_message.Message):
     def __init__(self, key: _Optional[_Union[_state_pb2.StateKey, _Mapping]] = ..., peer: _Optional[str] = ...) -> None: ...
 
 class ExplainResponse(_message.Message):
-    __slots__ = ("key", "shard", "found", "version", "value", "size_bytes", "fingerprint", "writers", "node", "peer")
+    __slots__ = ("key", "shard", "found", "version", "value", "size_bytes", "fingerprint", "writers", "node", "peer", "writes")
     KEY_FIELD_NUMBER: _ClassVar[int]
     SHARD_FIELD_NUMBER: _ClassVar[int]
     FOUND_FIELD_NUMBER: _ClassVar[int]
@@ -379,6 +401,7 @@ class ExplainResponse(_message.Message):
     WRITERS_FIELD_NUMBER: _ClassVar[int]
     NODE_FIELD_NUMBER: _ClassVar[int]
     PEER_FIELD_NUMBER: _ClassVar[int]
+    WRITES_FIELD_NUMBER: _ClassVar[int]
     key: _state_pb2.StateKey
     shard: int
     found: bool
@@ -389,7 +412,22 @@ class ExplainResponse(_message.Message):
     writers: _containers.RepeatedCompositeFieldContainer[EntryWriter]
     node: str
     peer: ExplainResponse
-    def __init__(self, key: _Optional[_Union[_state_pb2.StateKey, _Mapping]] = ..., shard: _Optional[int] = ..., found: _Optional[bool] = ..., version: _Optional[int] = ..., value: _Optional[_Union[_values_pb2.Value, _Mapping]] = ..., size_bytes: _Optional[int] = ..., fingerprint: _Optional[str] = ..., writers: _Optional[_Iterable[_Union[EntryWriter, _Mapping]]] = ..., node: _Optional[str] = ..., peer: _Optional[_Union[ExplainResponse, _Mapping]] = ...) -> None: ...
+    writes: _containers.RepeatedCompositeFieldContainer[EntryWrite]
+    def __init__(self, key: _Optional[_Union[_state_pb2.StateKey, _Mapping]] = ..., shard: _Optional[int] = ..., found: _Optional[bool] = ..., version: _Optional[int] = ..., value: _Optional[_Union[_values_pb2.Value, _Mapping]] = ..., size_bytes: _Optional[int] = ..., fingerprint: _Optional[str] = ..., writers: _Optional[_Iterable[_Union[EntryWriter, _Mapping]]] = ..., node: _Optional[str] = ..., peer: _Optional[_Union[ExplainResponse, _Mapping]] = ..., writes: _Optional[_Iterable[_Union[EntryWrite, _Mapping]]] = ...) -> None: ...
+
+class EntryWrite(_message.Message):
+    __slots__ = ("part", "node", "at_ms", "value", "is_read")
+    PART_FIELD_NUMBER: _ClassVar[int]
+    NODE_FIELD_NUMBER: _ClassVar[int]
+    AT_MS_FIELD_NUMBER: _ClassVar[int]
+    VALUE_FIELD_NUMBER: _ClassVar[int]
+    IS_READ_FIELD_NUMBER: _ClassVar[int]
+    part: str
+    node: str
+    at_ms: int
+    value: _values_pb2.Data
+    is_read: bool
+    def __init__(self, part: _Optional[str] = ..., node: _Optional[str] = ..., at_ms: _Optional[int] = ..., value: _Optional[_Union[_values_pb2.Data, _Mapping]] = ..., is_read: _Optional[bool] = ...) -> None: ...
 
 class EntryWriter(_message.Message):
     __slots__ = ("replica_id", "node", "live", "live_count", "last", "applied", "known", "low")

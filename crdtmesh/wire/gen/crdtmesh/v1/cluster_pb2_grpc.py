@@ -44,6 +44,11 @@ class ClusterStub:
                 request_serializer=crdtmesh_dot_v1_dot_cluster__pb2.StatusRequest.SerializeToString,
                 response_deserializer=crdtmesh_dot_v1_dot_cluster__pb2.StatusResponse.FromString,
                 _registered_method=True)
+        self.Sync = channel.unary_unary(
+                '/crdtmesh.v1.Cluster/Sync',
+                request_serializer=crdtmesh_dot_v1_dot_cluster__pb2.SyncRequest.SerializeToString,
+                response_deserializer=crdtmesh_dot_v1_dot_cluster__pb2.SyncResponse.FromString,
+                _registered_method=True)
         self.RemoveMember = channel.unary_unary(
                 '/crdtmesh.v1.Cluster/RemoveMember',
                 request_serializer=crdtmesh_dot_v1_dot_cluster__pb2.RemoveMemberRequest.SerializeToString,
@@ -88,6 +93,14 @@ class ClusterServicer:
 
     def Status(self, request, context):
         """This node's health, links, lags and counters.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def Sync(self, request, context):
+        """Waits until this node has, on disk, the writes that each member had when the request arrived. If that takes too
+        long, the response names the missing members.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -154,6 +167,11 @@ def add_ClusterServicer_to_server(servicer, server):
                     servicer.Status,
                     request_deserializer=crdtmesh_dot_v1_dot_cluster__pb2.StatusRequest.FromString,
                     response_serializer=crdtmesh_dot_v1_dot_cluster__pb2.StatusResponse.SerializeToString,
+            ),
+            'Sync': grpc.unary_unary_rpc_method_handler(
+                    servicer.Sync,
+                    request_deserializer=crdtmesh_dot_v1_dot_cluster__pb2.SyncRequest.FromString,
+                    response_serializer=crdtmesh_dot_v1_dot_cluster__pb2.SyncResponse.SerializeToString,
             ),
             'RemoveMember': grpc.unary_unary_rpc_method_handler(
                     servicer.RemoveMember,
@@ -240,6 +258,33 @@ class Cluster:
             '/crdtmesh.v1.Cluster/Status',
             crdtmesh_dot_v1_dot_cluster__pb2.StatusRequest.SerializeToString,
             crdtmesh_dot_v1_dot_cluster__pb2.StatusResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Sync(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/crdtmesh.v1.Cluster/Sync',
+            crdtmesh_dot_v1_dot_cluster__pb2.SyncRequest.SerializeToString,
+            crdtmesh_dot_v1_dot_cluster__pb2.SyncResponse.FromString,
             options,
             channel_credentials,
             insecure,

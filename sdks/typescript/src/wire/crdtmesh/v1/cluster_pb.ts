@@ -8,7 +8,7 @@ import type { GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegen
 import { fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
 import type { StateKey } from "./state_pb.js";
 import { file_crdtmesh_v1_state } from "./state_pb.js";
-import type { Value } from "./values_pb.js";
+import type { Data, Value } from "./values_pb.js";
 import { file_crdtmesh_v1_values } from "./values_pb.js";
 import type { Message } from "@bufbuild/protobuf";
 
@@ -16,7 +16,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file crdtmesh/v1/cluster.proto.
  */
 export const file_crdtmesh_v1_cluster: GenFile = /*@__PURE__*/
-  fileDesc("ChljcmR0bWVzaC92MS9jbHVzdGVyLnByb3RvEgtjcmR0bWVzaC52MSIQCg5NZW1iZXJzUmVxdWVzdCI3Cg9NZW1iZXJzUmVzcG9uc2USJAoHbWVtYmVycxgBIAMoCzITLmNyZHRtZXNoLnYxLk1lbWJlciLlAgoGTWVtYmVyEgwKBG5hbWUYASABKAkSDQoFc3RhdGUYAiABKAkSDwoHYWRkcmVzcxgDIAEoCRITCgtpbmNhcm5hdGlvbhgEIAEoBBIrCgR0YWdzGAUgAygLMh0uY3JkdG1lc2gudjEuTWVtYmVyLlRhZ3NFbnRyeRIOCgZsaW5rZWQYBiABKAgSEAoIc3RhcnRfaWQYByABKAkSEAoIc3RhdGVfbXMYCCABKAQSEwoLaGVhcmRfYXRfbXMYCSABKAQSDwoHdmVyc2lvbhgKIAEoCRIaChJjZXJ0aWZpY2F0ZV9lbmRzX3MYCyABKAQSEAoIdW5saW5rZWQYDCADKAkSEQoJcmVhZF9vbmx5GA0gASgIEhMKC2NhdGNoaW5nX3VwGA4gASgIEg4KBmFic2VudBgPIAEoCBorCglUYWdzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASIgCg1TdGF0dXNSZXF1ZXN0Eg8KB2RpZ2VzdHMYASABKAgi6wgKDlN0YXR1c1Jlc3BvbnNlEgwKBG5hbWUYASABKAkSDwoHY2x1c3RlchgCIAEoCRIPCgd2ZXJzaW9uGAMgASgJEhAKCHN0YXJ0X2lkGAQgASgJEhAKCHVwdGltZV9zGAUgASgBEg0KBXN0YXRlGAYgASgJEhEKCWxpc3RlbmVycxgHIAMoCRImCgVwZWVycxgIIAMoCzIXLmNyZHRtZXNoLnYxLlBlZXJTdGF0dXMSKgoHc3lzdGVtcxgJIAMoCzIZLmNyZHRtZXNoLnYxLlN5c3RlbVN0YXR1cxINCgVob3N0cxgKIAEoDRINCgVjYWxscxgLIAEoBBIUCgxjYWxsc19mYWlsZWQYDCABKAQSEAoId2FybmluZ3MYDSADKAkSOwoIY291bnRlcnMYDiADKAsyKS5jcmR0bWVzaC52MS5TdGF0dXNSZXNwb25zZS5Db3VudGVyc0VudHJ5Ei0KCHNlY3VyaXR5GA8gASgLMhsuY3JkdG1lc2gudjEuU2VjdXJpdHlTdGF0dXMSIgoEbGFncxgQIAMoCzIULmNyZHRtZXNoLnYxLlBlZXJMYWcSLQoIbWFqb3JpdHkYESABKAsyGy5jcmR0bWVzaC52MS5NYWpvcml0eVN0YXR1cxIQCghjb21waWxlZBgSIAEoCBIrCgdzdG9yYWdlGBggASgLMhouY3JkdG1lc2gudjEuU3RvcmFnZVN0YXR1cxIlCgR3b3JrGB4gAygLMhcuY3JkdG1lc2gudjEuV29ya1N0YXR1cxItCg1jb25zdW1lcl9sYWdzGB8gAygLMhYuY3JkdG1lc2gudjEuU291cmNlTGFnEi8KD3Byb2plY3Rpb25fbGFncxggIAMoCzIWLmNyZHRtZXNoLnYxLlNvdXJjZUxhZxIqCgdyZW1vdGVzGCggAygLMhkuY3JkdG1lc2gudjEuUmVtb3RlU3RhdHVzEg0KBWhpbnRzGCkgAygJEigKBnBhdXNlcxgyIAMoCzIYLmNyZHRtZXNoLnYxLlBhdXNlU3RhdHVzEhMKC2tub3dzX3JhdGVzGDMgASgIEhoKEmtub3dzX2luaXRfZWZmZWN0cxg5IAEoCBIYCgtsb2NhbF9ob3N0cxhGIAEoDUgAiAEBEkgKD2F3YWl0ZWRfbWVtYmVycxhHIAMoCzIvLmNyZHRtZXNoLnYxLlN0YXR1c1Jlc3BvbnNlLkF3YWl0ZWRNZW1iZXJzRW50cnkSLQoIc3RhbmRpbmcYUCABKAsyGy5jcmR0bWVzaC52MS5TdGFuZGluZ1N0YXR1cxIjCgZhYnNlbnQYWiADKAsyEy5jcmR0bWVzaC52MS5NZW1iZXIaLwoNQ291bnRlcnNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAQ6AjgBGjUKE0F3YWl0ZWRNZW1iZXJzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4AUIOCgxfbG9jYWxfaG9zdHMicAoOU3RhbmRpbmdTdGF0dXMSDAoEbmFtZRgBIAEoCRIPCgdzb3VyY2VzGAIgAygJEhYKDm1pc3NpbmdfZXZlbnRzGAMgASgEEhcKD2xhY2tzX2RpcmVjdG9yeRgEIAEoCBIOCgZwYXJ0ZWQYBSADKAkiXgoLUGF1c2VTdGF0dXMSDgoGc3lzdGVtGAEgASgJEg0KBWFjdG9yGAIgASgJEg4KBmFjdGlvbhgDIAEoCRIQCghzaW5jZV9tcxgEIAEoAxIOCgZwYXJlbnQYBSABKAkidAoMUmVtb3RlU3RhdHVzEg4KBnN5c3RlbRgBIAEoCRIRCgljb25uZWN0ZWQYAiABKAgSDQoFcm91dGUYAyABKAkSDwoHcHJvYmxlbRgEIAEoCRIPCgdiYWNrbG9nGAUgASgEEhAKCG9sZGVzdF9zGAYgASgBIocBCg1TdG9yYWdlU3RhdHVzEg0KBXN0b3JlGAEgASgJEgwKBGtleXMYAiADKAkSFwoPcm93c190b19lbmNyeXB0GAMgASgEEhYKDnJvd3NfZW5jcnlwdGVkGAQgASgEEigKBnVuaGVsZBgFIAMoCzIYLmNyZHRtZXNoLnYxLlVuaGVsZFN0b3JlIkYKC1VuaGVsZFN0b3JlEgwKBG5vZGUYASABKAkSDAoEcG9vbBgCIAEoCRIMCgRrZXlzGAMgAygJEg0KBXZvdGVyGAQgASgIIjMKB1BlZXJMYWcSDAoEbmFtZRgBIAEoCRIOCgZldmVudHMYAiABKAQSCgoCbXMYAyABKAQioAEKDk1ham9yaXR5U3RhdHVzEgwKBGxpc3QYASABKAkSDgoGdm90ZXJzGAIgAygJEg8KB21pc3NpbmcYAyADKAkSEwoLbWF5X2JlX2F3YXkYBCABKA0SDQoFdm90ZXMYBSABKAgSFgoOZXhwZWN0ZWRfbm9kZXMYBiABKA0SDwoHaXNfbG9zdBgHIAEoCBISCgp2b3RlcnNfbWF4GAggASgNInQKDlNlY3VyaXR5U3RhdHVzEhcKD2xpbmtzX2VuY3J5cHRlZBgBIAEoCBIYChBnb3NzaXBfZW5jcnlwdGVkGAIgASgIEhMKC2NlcnRpZmljYXRlGAMgASgJEhoKEmNlcnRpZmljYXRlX2VuZHNfcxgEIAEoAyJXCgpQZWVyU3RhdHVzEgwKBG5hbWUYASABKAkSDgoGbGlua2VkGAIgASgIEhUKDWF3YWl0c19yZXBhaXIYAyABKAgSFAoMcXVldWVkX2J5dGVzGAQgASgEIl8KDFN5c3RlbVN0YXR1cxIOCgZzeXN0ZW0YASABKAkSDwoHZW50cmllcxgCIAEoBBIOCgZldmVudHMYAyABKAQSDgoGZGlnZXN0GAQgASgJEg4KBnZvdGVycxgFIAMoCSIyChNSZW1vdmVNZW1iZXJSZXF1ZXN0EgwKBG5hbWUYASABKAkSDQoFZm9yY2UYAiABKAgiJwoUUmVtb3ZlTWVtYmVyUmVzcG9uc2USDwoHc3lzdGVtcxgBIAMoCSIvCg5SZWNsYWltUmVxdWVzdBIPCgdkcnlfcnVuGAEgASgIEgwKBHNraXAYAiABKA0ieAoPUmVjbGFpbVJlc3BvbnNlEi4KCGNvdW50ZXJzGAEgAygLMhwuY3JkdG1lc2gudjEuU3RyYW5kZWRDb3VudGVyEhEKCXJlbWFpbmluZxgCIAEoDRIRCgl1bmRlY2lkZWQYAyABKAQSDwoHYXdhaXRlZBgEIAMoCSJNCg9TdHJhbmRlZENvdW50ZXISDgoGc3lzdGVtGAEgASgJEgsKA2tleRgCIAEoCRIOCgZhbW91bnQYAyABKAQSDQoFbm9kZXMYBCADKAkiNAoNUmV2b2tlUmVxdWVzdBIPCgdyZWNvcmRzGAEgASgJEhIKCmdvc3NpcF9rZXkYAiABKAwiXwoOUmV2b2tlUmVzcG9uc2USDwoHcmVjb3JkcxgBIAEoCRIRCglsYWNrc19rZXkYAiABKAgSEwoLdW5jb25maXJtZWQYAyADKAkSDgoGdW5hYmxlGAQgAygJSgQIBRAGIh0KDExlYXZlUmVxdWVzdBINCgVmb3JjZRgBIAEoCCIPCg1MZWF2ZVJlc3BvbnNlIkIKDkV4cGxhaW5SZXF1ZXN0EiIKA2tleRgBIAEoCzIVLmNyZHRtZXNoLnYxLlN0YXRlS2V5EgwKBHBlZXIYAiABKAkilQIKD0V4cGxhaW5SZXNwb25zZRIiCgNrZXkYASABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRINCgVzaGFyZBgCIAEoDRINCgVmb3VuZBgDIAEoCBIPCgd2ZXJzaW9uGAQgASgEEiEKBXZhbHVlGAUgASgLMhIuY3JkdG1lc2gudjEuVmFsdWUSEgoKc2l6ZV9ieXRlcxgGIAEoBBITCgtmaW5nZXJwcmludBgHIAEoCRIpCgd3cml0ZXJzGAggAygLMhguY3JkdG1lc2gudjEuRW50cnlXcml0ZXISDAoEbm9kZRgJIAEoCRIqCgRwZWVyGAogASgLMhwuY3JkdG1lc2gudjEuRXhwbGFpblJlc3BvbnNlItoBCgtFbnRyeVdyaXRlchISCgpyZXBsaWNhX2lkGAEgASgJEgwKBG5vZGUYAiABKAkSJgoEbGl2ZRgDIAMoCzIYLmNyZHRtZXNoLnYxLkRvdEludGVydmFsEhIKCmxpdmVfY291bnQYBCABKAQSDAoEbGFzdBgFIAEoBBIpCgdhcHBsaWVkGAYgAygLMhguY3JkdG1lc2gudjEuRG90SW50ZXJ2YWwSJwoFa25vd24YByADKAsyGC5jcmR0bWVzaC52MS5Eb3RJbnRlcnZhbBILCgNsb3cYCCABKAQiKgoLRG90SW50ZXJ2YWwSDQoFZmlyc3QYASABKAQSDAoEbGFzdBgCIAEoBCJDCg5DaGFuZ2VzUmVxdWVzdBIiCgNrZXkYASABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRINCgVsaW1pdBgCIAEoDSKKAQoPQ2hhbmdlc1Jlc3BvbnNlEiIKA2tleRgBIAEoCzIVLmNyZHRtZXNoLnYxLlN0YXRlS2V5EikKB2NoYW5nZXMYAiADKAsyGC5jcmR0bWVzaC52MS5FbnRyeUNoYW5nZRIoCglyZXZpc2lvbnMYAyADKAsyFS5jcmR0bWVzaC52MS5SZXZpc2lvbiKmAQoLRW50cnlDaGFuZ2USDQoFYXRfbXMYASABKAMSDQoFbm9kZXMYAiADKAkSIgoGYmVmb3JlGAMgASgLMhIuY3JkdG1lc2gudjEuVmFsdWUSIQoFYWZ0ZXIYBCABKAsyEi5jcmR0bWVzaC52MS5WYWx1ZRISCgppc191bmtub3duGAUgASgIEg4KBmFjdGlvbhgGIAEoCRIOCgZjYWxsZXIYByABKAkiPQoIUmV2aXNpb24SDgoGbnVtYmVyGAEgASgEEiEKBXZhbHVlGAIgASgLMhIuY3JkdG1lc2gudjEuVmFsdWUinAEKCldvcmtTdGF0dXMSDAoEa2luZBgBIAEoCRIOCgZzeXN0ZW0YAiABKAkSDQoFYWN0b3IYAyABKAkSDgoGYWN0aW9uGAQgASgJEg8KB3dhaXRpbmcYBSABKAQSDwoHZGVsYXllZBgGIAEoBBIPCgdydW5uaW5nGAcgASgEEgwKBGRlYWQYCCABKAQSEAoIb2xkZXN0X3MYCSABKAEigwEKCVNvdXJjZUxhZxIOCgZzeXN0ZW0YASABKAkSDQoFYWN0b3IYAiABKAkSDgoGc291cmNlGAMgASgJEg8KB3BlbmRpbmcYBCABKAQSEAoIb2xkZXN0X3MYBSABKAESDwoHcHJvYmxlbRgGIAEoCRITCgtsb3dlcl9ib3VuZBgHIAEoCDK8BAoHQ2x1c3RlchJECgdNZW1iZXJzEhsuY3JkdG1lc2gudjEuTWVtYmVyc1JlcXVlc3QaHC5jcmR0bWVzaC52MS5NZW1iZXJzUmVzcG9uc2USQQoGU3RhdHVzEhouY3JkdG1lc2gudjEuU3RhdHVzUmVxdWVzdBobLmNyZHRtZXNoLnYxLlN0YXR1c1Jlc3BvbnNlElMKDFJlbW92ZU1lbWJlchIgLmNyZHRtZXNoLnYxLlJlbW92ZU1lbWJlclJlcXVlc3QaIS5jcmR0bWVzaC52MS5SZW1vdmVNZW1iZXJSZXNwb25zZRJBCgZSZXZva2USGi5jcmR0bWVzaC52MS5SZXZva2VSZXF1ZXN0GhsuY3JkdG1lc2gudjEuUmV2b2tlUmVzcG9uc2USRAoHUmVjbGFpbRIbLmNyZHRtZXNoLnYxLlJlY2xhaW1SZXF1ZXN0GhwuY3JkdG1lc2gudjEuUmVjbGFpbVJlc3BvbnNlEkQKB0V4cGxhaW4SGy5jcmR0bWVzaC52MS5FeHBsYWluUmVxdWVzdBocLmNyZHRtZXNoLnYxLkV4cGxhaW5SZXNwb25zZRJECgdDaGFuZ2VzEhsuY3JkdG1lc2gudjEuQ2hhbmdlc1JlcXVlc3QaHC5jcmR0bWVzaC52MS5DaGFuZ2VzUmVzcG9uc2USPgoFTGVhdmUSGS5jcmR0bWVzaC52MS5MZWF2ZVJlcXVlc3QaGi5jcmR0bWVzaC52MS5MZWF2ZVJlc3BvbnNlYgZwcm90bzM", [file_crdtmesh_v1_state, file_crdtmesh_v1_values]);
+  fileDesc("ChljcmR0bWVzaC92MS9jbHVzdGVyLnByb3RvEgtjcmR0bWVzaC52MSIQCg5NZW1iZXJzUmVxdWVzdCI3Cg9NZW1iZXJzUmVzcG9uc2USJAoHbWVtYmVycxgBIAMoCzITLmNyZHRtZXNoLnYxLk1lbWJlciLlAgoGTWVtYmVyEgwKBG5hbWUYASABKAkSDQoFc3RhdGUYAiABKAkSDwoHYWRkcmVzcxgDIAEoCRITCgtpbmNhcm5hdGlvbhgEIAEoBBIrCgR0YWdzGAUgAygLMh0uY3JkdG1lc2gudjEuTWVtYmVyLlRhZ3NFbnRyeRIOCgZsaW5rZWQYBiABKAgSEAoIc3RhcnRfaWQYByABKAkSEAoIc3RhdGVfbXMYCCABKAQSEwoLaGVhcmRfYXRfbXMYCSABKAQSDwoHdmVyc2lvbhgKIAEoCRIaChJjZXJ0aWZpY2F0ZV9lbmRzX3MYCyABKAQSEAoIdW5saW5rZWQYDCADKAkSEQoJcmVhZF9vbmx5GA0gASgIEhMKC2NhdGNoaW5nX3VwGA4gASgIEg4KBmFic2VudBgPIAEoCBorCglUYWdzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASIgCg1TdGF0dXNSZXF1ZXN0Eg8KB2RpZ2VzdHMYASABKAgi6wgKDlN0YXR1c1Jlc3BvbnNlEgwKBG5hbWUYASABKAkSDwoHY2x1c3RlchgCIAEoCRIPCgd2ZXJzaW9uGAMgASgJEhAKCHN0YXJ0X2lkGAQgASgJEhAKCHVwdGltZV9zGAUgASgBEg0KBXN0YXRlGAYgASgJEhEKCWxpc3RlbmVycxgHIAMoCRImCgVwZWVycxgIIAMoCzIXLmNyZHRtZXNoLnYxLlBlZXJTdGF0dXMSKgoHc3lzdGVtcxgJIAMoCzIZLmNyZHRtZXNoLnYxLlN5c3RlbVN0YXR1cxINCgVob3N0cxgKIAEoDRINCgVjYWxscxgLIAEoBBIUCgxjYWxsc19mYWlsZWQYDCABKAQSEAoId2FybmluZ3MYDSADKAkSOwoIY291bnRlcnMYDiADKAsyKS5jcmR0bWVzaC52MS5TdGF0dXNSZXNwb25zZS5Db3VudGVyc0VudHJ5Ei0KCHNlY3VyaXR5GA8gASgLMhsuY3JkdG1lc2gudjEuU2VjdXJpdHlTdGF0dXMSIgoEbGFncxgQIAMoCzIULmNyZHRtZXNoLnYxLlBlZXJMYWcSLQoIbWFqb3JpdHkYESABKAsyGy5jcmR0bWVzaC52MS5NYWpvcml0eVN0YXR1cxIQCghjb21waWxlZBgSIAEoCBIrCgdzdG9yYWdlGBggASgLMhouY3JkdG1lc2gudjEuU3RvcmFnZVN0YXR1cxIlCgR3b3JrGB4gAygLMhcuY3JkdG1lc2gudjEuV29ya1N0YXR1cxItCg1jb25zdW1lcl9sYWdzGB8gAygLMhYuY3JkdG1lc2gudjEuU291cmNlTGFnEi8KD3Byb2plY3Rpb25fbGFncxggIAMoCzIWLmNyZHRtZXNoLnYxLlNvdXJjZUxhZxIqCgdyZW1vdGVzGCggAygLMhkuY3JkdG1lc2gudjEuUmVtb3RlU3RhdHVzEg0KBWhpbnRzGCkgAygJEigKBnBhdXNlcxgyIAMoCzIYLmNyZHRtZXNoLnYxLlBhdXNlU3RhdHVzEhMKC2tub3dzX3JhdGVzGDMgASgIEhoKEmtub3dzX2luaXRfZWZmZWN0cxg5IAEoCBIYCgtsb2NhbF9ob3N0cxhGIAEoDUgAiAEBEkgKD2F3YWl0ZWRfbWVtYmVycxhHIAMoCzIvLmNyZHRtZXNoLnYxLlN0YXR1c1Jlc3BvbnNlLkF3YWl0ZWRNZW1iZXJzRW50cnkSLQoIc3RhbmRpbmcYUCABKAsyGy5jcmR0bWVzaC52MS5TdGFuZGluZ1N0YXR1cxIjCgZhYnNlbnQYWiADKAsyEy5jcmR0bWVzaC52MS5NZW1iZXIaLwoNQ291bnRlcnNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAQ6AjgBGjUKE0F3YWl0ZWRNZW1iZXJzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4AUIOCgxfbG9jYWxfaG9zdHMicAoOU3RhbmRpbmdTdGF0dXMSDAoEbmFtZRgBIAEoCRIPCgdzb3VyY2VzGAIgAygJEhYKDm1pc3NpbmdfZXZlbnRzGAMgASgEEhcKD2xhY2tzX2RpcmVjdG9yeRgEIAEoCBIOCgZwYXJ0ZWQYBSADKAkiXgoLUGF1c2VTdGF0dXMSDgoGc3lzdGVtGAEgASgJEg0KBWFjdG9yGAIgASgJEg4KBmFjdGlvbhgDIAEoCRIQCghzaW5jZV9tcxgEIAEoAxIOCgZwYXJlbnQYBSABKAkidAoMUmVtb3RlU3RhdHVzEg4KBnN5c3RlbRgBIAEoCRIRCgljb25uZWN0ZWQYAiABKAgSDQoFcm91dGUYAyABKAkSDwoHcHJvYmxlbRgEIAEoCRIPCgdiYWNrbG9nGAUgASgEEhAKCG9sZGVzdF9zGAYgASgBIocBCg1TdG9yYWdlU3RhdHVzEg0KBXN0b3JlGAEgASgJEgwKBGtleXMYAiADKAkSFwoPcm93c190b19lbmNyeXB0GAMgASgEEhYKDnJvd3NfZW5jcnlwdGVkGAQgASgEEigKBnVuaGVsZBgFIAMoCzIYLmNyZHRtZXNoLnYxLlVuaGVsZFN0b3JlIkYKC1VuaGVsZFN0b3JlEgwKBG5vZGUYASABKAkSDAoEcG9vbBgCIAEoCRIMCgRrZXlzGAMgAygJEg0KBXZvdGVyGAQgASgIIjMKB1BlZXJMYWcSDAoEbmFtZRgBIAEoCRIOCgZldmVudHMYAiABKAQSCgoCbXMYAyABKAQioAEKDk1ham9yaXR5U3RhdHVzEgwKBGxpc3QYASABKAkSDgoGdm90ZXJzGAIgAygJEg8KB21pc3NpbmcYAyADKAkSEwoLbWF5X2JlX2F3YXkYBCABKA0SDQoFdm90ZXMYBSABKAgSFgoOZXhwZWN0ZWRfbm9kZXMYBiABKA0SDwoHaXNfbG9zdBgHIAEoCBISCgp2b3RlcnNfbWF4GAggASgNInQKDlNlY3VyaXR5U3RhdHVzEhcKD2xpbmtzX2VuY3J5cHRlZBgBIAEoCBIYChBnb3NzaXBfZW5jcnlwdGVkGAIgASgIEhMKC2NlcnRpZmljYXRlGAMgASgJEhoKEmNlcnRpZmljYXRlX2VuZHNfcxgEIAEoAyJXCgpQZWVyU3RhdHVzEgwKBG5hbWUYASABKAkSDgoGbGlua2VkGAIgASgIEhUKDWF3YWl0c19yZXBhaXIYAyABKAgSFAoMcXVldWVkX2J5dGVzGAQgASgEIl8KDFN5c3RlbVN0YXR1cxIOCgZzeXN0ZW0YASABKAkSDwoHZW50cmllcxgCIAEoBBIOCgZldmVudHMYAyABKAQSDgoGZGlnZXN0GAQgASgJEg4KBnZvdGVycxgFIAMoCSItCgtTeW5jUmVxdWVzdBIPCgd3YWl0X21zGAEgASgNEg0KBXRva2VuGAIgASgJInQKDFN5bmNSZXNwb25zZRIQCghjb21wbGV0ZRgBIAEoCBIMCgRkb25lGAIgAygJEiQKB21pc3NpbmcYAyADKAsyEy5jcmR0bWVzaC52MS5NZW1iZXISDwoHcHJvYmxlbRgEIAEoCRINCgV0b2tlbhgFIAEoCSIyChNSZW1vdmVNZW1iZXJSZXF1ZXN0EgwKBG5hbWUYASABKAkSDQoFZm9yY2UYAiABKAgiJwoUUmVtb3ZlTWVtYmVyUmVzcG9uc2USDwoHc3lzdGVtcxgBIAMoCSIvCg5SZWNsYWltUmVxdWVzdBIPCgdkcnlfcnVuGAEgASgIEgwKBHNraXAYAiABKA0ieAoPUmVjbGFpbVJlc3BvbnNlEi4KCGNvdW50ZXJzGAEgAygLMhwuY3JkdG1lc2gudjEuU3RyYW5kZWRDb3VudGVyEhEKCXJlbWFpbmluZxgCIAEoDRIRCgl1bmRlY2lkZWQYAyABKAQSDwoHYXdhaXRlZBgEIAMoCSJNCg9TdHJhbmRlZENvdW50ZXISDgoGc3lzdGVtGAEgASgJEgsKA2tleRgCIAEoCRIOCgZhbW91bnQYAyABKAQSDQoFbm9kZXMYBCADKAkiNAoNUmV2b2tlUmVxdWVzdBIPCgdyZWNvcmRzGAEgASgJEhIKCmdvc3NpcF9rZXkYAiABKAwiXwoOUmV2b2tlUmVzcG9uc2USDwoHcmVjb3JkcxgBIAEoCRIRCglsYWNrc19rZXkYAiABKAgSEwoLdW5jb25maXJtZWQYAyADKAkSDgoGdW5hYmxlGAQgAygJSgQIBRAGIh0KDExlYXZlUmVxdWVzdBINCgVmb3JjZRgBIAEoCCIPCg1MZWF2ZVJlc3BvbnNlIkIKDkV4cGxhaW5SZXF1ZXN0EiIKA2tleRgBIAEoCzIVLmNyZHRtZXNoLnYxLlN0YXRlS2V5EgwKBHBlZXIYAiABKAkivgIKD0V4cGxhaW5SZXNwb25zZRIiCgNrZXkYASABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRINCgVzaGFyZBgCIAEoDRINCgVmb3VuZBgDIAEoCBIPCgd2ZXJzaW9uGAQgASgEEiEKBXZhbHVlGAUgASgLMhIuY3JkdG1lc2gudjEuVmFsdWUSEgoKc2l6ZV9ieXRlcxgGIAEoBBITCgtmaW5nZXJwcmludBgHIAEoCRIpCgd3cml0ZXJzGAggAygLMhguY3JkdG1lc2gudjEuRW50cnlXcml0ZXISDAoEbm9kZRgJIAEoCRIqCgRwZWVyGAogASgLMhwuY3JkdG1lc2gudjEuRXhwbGFpblJlc3BvbnNlEicKBndyaXRlcxgLIAMoCzIXLmNyZHRtZXNoLnYxLkVudHJ5V3JpdGUiagoKRW50cnlXcml0ZRIMCgRwYXJ0GAEgASgJEgwKBG5vZGUYAiABKAkSDQoFYXRfbXMYAyABKAMSIAoFdmFsdWUYBCABKAsyES5jcmR0bWVzaC52MS5EYXRhEg8KB2lzX3JlYWQYBSABKAgi2gEKC0VudHJ5V3JpdGVyEhIKCnJlcGxpY2FfaWQYASABKAkSDAoEbm9kZRgCIAEoCRImCgRsaXZlGAMgAygLMhguY3JkdG1lc2gudjEuRG90SW50ZXJ2YWwSEgoKbGl2ZV9jb3VudBgEIAEoBBIMCgRsYXN0GAUgASgEEikKB2FwcGxpZWQYBiADKAsyGC5jcmR0bWVzaC52MS5Eb3RJbnRlcnZhbBInCgVrbm93bhgHIAMoCzIYLmNyZHRtZXNoLnYxLkRvdEludGVydmFsEgsKA2xvdxgIIAEoBCIqCgtEb3RJbnRlcnZhbBINCgVmaXJzdBgBIAEoBBIMCgRsYXN0GAIgASgEIkMKDkNoYW5nZXNSZXF1ZXN0EiIKA2tleRgBIAEoCzIVLmNyZHRtZXNoLnYxLlN0YXRlS2V5Eg0KBWxpbWl0GAIgASgNIooBCg9DaGFuZ2VzUmVzcG9uc2USIgoDa2V5GAEgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSKQoHY2hhbmdlcxgCIAMoCzIYLmNyZHRtZXNoLnYxLkVudHJ5Q2hhbmdlEigKCXJldmlzaW9ucxgDIAMoCzIVLmNyZHRtZXNoLnYxLlJldmlzaW9uIqYBCgtFbnRyeUNoYW5nZRINCgVhdF9tcxgBIAEoAxINCgVub2RlcxgCIAMoCRIiCgZiZWZvcmUYAyABKAsyEi5jcmR0bWVzaC52MS5WYWx1ZRIhCgVhZnRlchgEIAEoCzISLmNyZHRtZXNoLnYxLlZhbHVlEhIKCmlzX3Vua25vd24YBSABKAgSDgoGYWN0aW9uGAYgASgJEg4KBmNhbGxlchgHIAEoCSI9CghSZXZpc2lvbhIOCgZudW1iZXIYASABKAQSIQoFdmFsdWUYAiABKAsyEi5jcmR0bWVzaC52MS5WYWx1ZSKcAQoKV29ya1N0YXR1cxIMCgRraW5kGAEgASgJEg4KBnN5c3RlbRgCIAEoCRINCgVhY3RvchgDIAEoCRIOCgZhY3Rpb24YBCABKAkSDwoHd2FpdGluZxgFIAEoBBIPCgdkZWxheWVkGAYgASgEEg8KB3J1bm5pbmcYByABKAQSDAoEZGVhZBgIIAEoBBIQCghvbGRlc3RfcxgJIAEoASKDAQoJU291cmNlTGFnEg4KBnN5c3RlbRgBIAEoCRINCgVhY3RvchgCIAEoCRIOCgZzb3VyY2UYAyABKAkSDwoHcGVuZGluZxgEIAEoBBIQCghvbGRlc3RfcxgFIAEoARIPCgdwcm9ibGVtGAYgASgJEhMKC2xvd2VyX2JvdW5kGAcgASgIMvkECgdDbHVzdGVyEkQKB01lbWJlcnMSGy5jcmR0bWVzaC52MS5NZW1iZXJzUmVxdWVzdBocLmNyZHRtZXNoLnYxLk1lbWJlcnNSZXNwb25zZRJBCgZTdGF0dXMSGi5jcmR0bWVzaC52MS5TdGF0dXNSZXF1ZXN0GhsuY3JkdG1lc2gudjEuU3RhdHVzUmVzcG9uc2USOwoEU3luYxIYLmNyZHRtZXNoLnYxLlN5bmNSZXF1ZXN0GhkuY3JkdG1lc2gudjEuU3luY1Jlc3BvbnNlElMKDFJlbW92ZU1lbWJlchIgLmNyZHRtZXNoLnYxLlJlbW92ZU1lbWJlclJlcXVlc3QaIS5jcmR0bWVzaC52MS5SZW1vdmVNZW1iZXJSZXNwb25zZRJBCgZSZXZva2USGi5jcmR0bWVzaC52MS5SZXZva2VSZXF1ZXN0GhsuY3JkdG1lc2gudjEuUmV2b2tlUmVzcG9uc2USRAoHUmVjbGFpbRIbLmNyZHRtZXNoLnYxLlJlY2xhaW1SZXF1ZXN0GhwuY3JkdG1lc2gudjEuUmVjbGFpbVJlc3BvbnNlEkQKB0V4cGxhaW4SGy5jcmR0bWVzaC52MS5FeHBsYWluUmVxdWVzdBocLmNyZHRtZXNoLnYxLkV4cGxhaW5SZXNwb25zZRJECgdDaGFuZ2VzEhsuY3JkdG1lc2gudjEuQ2hhbmdlc1JlcXVlc3QaHC5jcmR0bWVzaC52MS5DaGFuZ2VzUmVzcG9uc2USPgoFTGVhdmUSGS5jcmR0bWVzaC52MS5MZWF2ZVJlcXVlc3QaGi5jcmR0bWVzaC52MS5MZWF2ZVJlc3BvbnNlYgZwcm90bzM", [file_crdtmesh_v1_state, file_crdtmesh_v1_values]);
 
 /**
  * @generated from message crdtmesh.v1.MembersRequest
@@ -813,6 +813,74 @@ export const SystemStatusSchema: GenMessage<SystemStatus> = /*@__PURE__*/
   messageDesc(file_crdtmesh_v1_cluster, 14);
 
 /**
+ * @generated from message crdtmesh.v1.SyncRequest
+ */
+export type SyncRequest = Message<"crdtmesh.v1.SyncRequest"> & {
+  /**
+   * The longest wait. The node always responds shortly before the call's deadline, and without either after 9 s.
+   *
+   * @generated from field: uint32 wait_ms = 1;
+   */
+  waitMs: number;
+
+  /**
+   * The `token` of an incomplete response, to continue that sync. The members that were done then stay done, unless
+   * the node has restarted or the members have changed.
+   *
+   * @generated from field: string token = 2;
+   */
+  token: string;
+};
+
+/**
+ * Describes the message crdtmesh.v1.SyncRequest.
+ * Use `create(SyncRequestSchema)` to create a new message.
+ */
+export const SyncRequestSchema: GenMessage<SyncRequest> = /*@__PURE__*/
+  messageDesc(file_crdtmesh_v1_cluster, 15);
+
+/**
+ * @generated from message crdtmesh.v1.SyncResponse
+ */
+export type SyncResponse = Message<"crdtmesh.v1.SyncResponse"> & {
+  /**
+   * @generated from field: bool complete = 1;
+   */
+  complete: boolean;
+
+  /**
+   * The members whose writes this node has, including itself.
+   *
+   * @generated from field: repeated string done = 2;
+   */
+  done: string[];
+
+  /**
+   * @generated from field: repeated crdtmesh.v1.Member missing = 3;
+   */
+  missing: Member[];
+
+  /**
+   * Why the sync is not complete, for people.
+   *
+   * @generated from field: string problem = 4;
+   */
+  problem: string;
+
+  /**
+   * @generated from field: string token = 5;
+   */
+  token: string;
+};
+
+/**
+ * Describes the message crdtmesh.v1.SyncResponse.
+ * Use `create(SyncResponseSchema)` to create a new message.
+ */
+export const SyncResponseSchema: GenMessage<SyncResponse> = /*@__PURE__*/
+  messageDesc(file_crdtmesh_v1_cluster, 16);
+
+/**
  * @generated from message crdtmesh.v1.RemoveMemberRequest
  */
 export type RemoveMemberRequest = Message<"crdtmesh.v1.RemoveMemberRequest"> & {
@@ -834,7 +902,7 @@ export type RemoveMemberRequest = Message<"crdtmesh.v1.RemoveMemberRequest"> & {
  * Use `create(RemoveMemberRequestSchema)` to create a new message.
  */
 export const RemoveMemberRequestSchema: GenMessage<RemoveMemberRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 15);
+  messageDesc(file_crdtmesh_v1_cluster, 17);
 
 /**
  * @generated from message crdtmesh.v1.RemoveMemberResponse
@@ -853,7 +921,7 @@ export type RemoveMemberResponse = Message<"crdtmesh.v1.RemoveMemberResponse"> &
  * Use `create(RemoveMemberResponseSchema)` to create a new message.
  */
 export const RemoveMemberResponseSchema: GenMessage<RemoveMemberResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 16);
+  messageDesc(file_crdtmesh_v1_cluster, 18);
 
 /**
  * @generated from message crdtmesh.v1.ReclaimRequest
@@ -879,7 +947,7 @@ export type ReclaimRequest = Message<"crdtmesh.v1.ReclaimRequest"> & {
  * Use `create(ReclaimRequestSchema)` to create a new message.
  */
 export const ReclaimRequestSchema: GenMessage<ReclaimRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 17);
+  messageDesc(file_crdtmesh_v1_cluster, 19);
 
 /**
  * @generated from message crdtmesh.v1.ReclaimResponse
@@ -917,7 +985,7 @@ export type ReclaimResponse = Message<"crdtmesh.v1.ReclaimResponse"> & {
  * Use `create(ReclaimResponseSchema)` to create a new message.
  */
 export const ReclaimResponseSchema: GenMessage<ReclaimResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 18);
+  messageDesc(file_crdtmesh_v1_cluster, 20);
 
 /**
  * @generated from message crdtmesh.v1.StrandedCounter
@@ -951,7 +1019,7 @@ export type StrandedCounter = Message<"crdtmesh.v1.StrandedCounter"> & {
  * Use `create(StrandedCounterSchema)` to create a new message.
  */
 export const StrandedCounterSchema: GenMessage<StrandedCounter> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 19);
+  messageDesc(file_crdtmesh_v1_cluster, 21);
 
 /**
  * @generated from message crdtmesh.v1.RevokeRequest
@@ -977,7 +1045,7 @@ export type RevokeRequest = Message<"crdtmesh.v1.RevokeRequest"> & {
  * Use `create(RevokeRequestSchema)` to create a new message.
  */
 export const RevokeRequestSchema: GenMessage<RevokeRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 20);
+  messageDesc(file_crdtmesh_v1_cluster, 22);
 
 /**
  * @generated from message crdtmesh.v1.RevokeResponse
@@ -1017,7 +1085,7 @@ export type RevokeResponse = Message<"crdtmesh.v1.RevokeResponse"> & {
  * Use `create(RevokeResponseSchema)` to create a new message.
  */
 export const RevokeResponseSchema: GenMessage<RevokeResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 21);
+  messageDesc(file_crdtmesh_v1_cluster, 23);
 
 /**
  * @generated from message crdtmesh.v1.LeaveRequest
@@ -1036,7 +1104,7 @@ export type LeaveRequest = Message<"crdtmesh.v1.LeaveRequest"> & {
  * Use `create(LeaveRequestSchema)` to create a new message.
  */
 export const LeaveRequestSchema: GenMessage<LeaveRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 22);
+  messageDesc(file_crdtmesh_v1_cluster, 24);
 
 /**
  * @generated from message crdtmesh.v1.LeaveResponse
@@ -1049,7 +1117,7 @@ export type LeaveResponse = Message<"crdtmesh.v1.LeaveResponse"> & {
  * Use `create(LeaveResponseSchema)` to create a new message.
  */
 export const LeaveResponseSchema: GenMessage<LeaveResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 23);
+  messageDesc(file_crdtmesh_v1_cluster, 25);
 
 /**
  * @generated from message crdtmesh.v1.ExplainRequest
@@ -1075,7 +1143,7 @@ export type ExplainRequest = Message<"crdtmesh.v1.ExplainRequest"> & {
  * Use `create(ExplainRequestSchema)` to create a new message.
  */
 export const ExplainRequestSchema: GenMessage<ExplainRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 24);
+  messageDesc(file_crdtmesh_v1_cluster, 26);
 
 /**
  * @generated from message crdtmesh.v1.ExplainResponse
@@ -1144,6 +1212,14 @@ export type ExplainResponse = Message<"crdtmesh.v1.ExplainResponse"> & {
    * @generated from field: crdtmesh.v1.ExplainResponse peer = 10;
    */
   peer?: ExplainResponse | undefined;
+
+  /**
+   * The stored writes of its last-writer-wins parts; 1,000 at most, and none in `peer`. Parts with a losing write come
+   * first, and then the most recent parts. Within a part, the winner comes first.
+   *
+   * @generated from field: repeated crdtmesh.v1.EntryWrite writes = 11;
+   */
+  writes: EntryWrite[];
 };
 
 /**
@@ -1151,7 +1227,56 @@ export type ExplainResponse = Message<"crdtmesh.v1.ExplainResponse"> & {
  * Use `create(ExplainResponseSchema)` to create a new message.
  */
 export const ExplainResponseSchema: GenMessage<ExplainResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 25);
+  messageDesc(file_crdtmesh_v1_cluster, 27);
+
+/**
+ * One stored write of a register, a map's key or a field.
+ *
+ * @generated from message crdtmesh.v1.EntryWrite
+ */
+export type EntryWrite = Message<"crdtmesh.v1.EntryWrite"> & {
+  /**
+   * Such as "minutes" or "zones[2].name"; empty for a register.
+   *
+   * @generated from field: string part = 1;
+   */
+  part: string;
+
+  /**
+   * The name of the writer's node; empty if it is not known.
+   *
+   * @generated from field: string node = 2;
+   */
+  node: string;
+
+  /**
+   * By the writer's clock, in milliseconds since 1970. It is never earlier than a write that the writer had seen.
+   *
+   * @generated from field: int64 at_ms = 3;
+   */
+  atMs: bigint;
+
+  /**
+   * Absent once the listed values exceed 1 MiB.
+   *
+   * @generated from field: crdtmesh.v1.Data value = 4;
+   */
+  value?: Data | undefined;
+
+  /**
+   * False for a concurrent write that has lost. It is stored until the next write of that part.
+   *
+   * @generated from field: bool is_read = 5;
+   */
+  isRead: boolean;
+};
+
+/**
+ * Describes the message crdtmesh.v1.EntryWrite.
+ * Use `create(EntryWriteSchema)` to create a new message.
+ */
+export const EntryWriteSchema: GenMessage<EntryWrite> = /*@__PURE__*/
+  messageDesc(file_crdtmesh_v1_cluster, 28);
 
 /**
  * What this node knows of the dots of one replica id, which is one run of one node.
@@ -1167,7 +1292,7 @@ export type EntryWriter = Message<"crdtmesh.v1.EntryWriter"> & {
   replicaId: string;
 
   /**
-   * The name of that node. Known only for this node itself and for the named peer.
+   * The name of that node; empty if it is not known.
    *
    * @generated from field: string node = 2;
    */
@@ -1219,7 +1344,7 @@ export type EntryWriter = Message<"crdtmesh.v1.EntryWriter"> & {
  * Use `create(EntryWriterSchema)` to create a new message.
  */
 export const EntryWriterSchema: GenMessage<EntryWriter> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 26);
+  messageDesc(file_crdtmesh_v1_cluster, 29);
 
 /**
  * @generated from message crdtmesh.v1.DotInterval
@@ -1241,7 +1366,7 @@ export type DotInterval = Message<"crdtmesh.v1.DotInterval"> & {
  * Use `create(DotIntervalSchema)` to create a new message.
  */
 export const DotIntervalSchema: GenMessage<DotInterval> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 27);
+  messageDesc(file_crdtmesh_v1_cluster, 30);
 
 /**
  * @generated from message crdtmesh.v1.ChangesRequest
@@ -1267,7 +1392,7 @@ export type ChangesRequest = Message<"crdtmesh.v1.ChangesRequest"> & {
  * Use `create(ChangesRequestSchema)` to create a new message.
  */
 export const ChangesRequestSchema: GenMessage<ChangesRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 28);
+  messageDesc(file_crdtmesh_v1_cluster, 31);
 
 /**
  * @generated from message crdtmesh.v1.ChangesResponse
@@ -1298,7 +1423,7 @@ export type ChangesResponse = Message<"crdtmesh.v1.ChangesResponse"> & {
  * Use `create(ChangesResponseSchema)` to create a new message.
  */
 export const ChangesResponseSchema: GenMessage<ChangesResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 29);
+  messageDesc(file_crdtmesh_v1_cluster, 32);
 
 /**
  * One change. If `before` or `after` is absent, the entry did not exist at that point.
@@ -1358,7 +1483,7 @@ export type EntryChange = Message<"crdtmesh.v1.EntryChange"> & {
  * Use `create(EntryChangeSchema)` to create a new message.
  */
 export const EntryChangeSchema: GenMessage<EntryChange> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 30);
+  messageDesc(file_crdtmesh_v1_cluster, 33);
 
 /**
  * @generated from message crdtmesh.v1.Revision
@@ -1380,7 +1505,7 @@ export type Revision = Message<"crdtmesh.v1.Revision"> & {
  * Use `create(RevisionSchema)` to create a new message.
  */
 export const RevisionSchema: GenMessage<Revision> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 31);
+  messageDesc(file_crdtmesh_v1_cluster, 34);
 
 /**
  * The durable work of one kind for one action.
@@ -1451,7 +1576,7 @@ export type WorkStatus = Message<"crdtmesh.v1.WorkStatus"> & {
  * Use `create(WorkStatusSchema)` to create a new message.
  */
 export const WorkStatusSchema: GenMessage<WorkStatus> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 32);
+  messageDesc(file_crdtmesh_v1_cluster, 35);
 
 /**
  * How far a consumer group or a projection is behind one source.
@@ -1510,7 +1635,7 @@ export type SourceLag = Message<"crdtmesh.v1.SourceLag"> & {
  * Use `create(SourceLagSchema)` to create a new message.
  */
 export const SourceLagSchema: GenMessage<SourceLag> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 33);
+  messageDesc(file_crdtmesh_v1_cluster, 36);
 
 /**
  * @generated from service crdtmesh.v1.Cluster
@@ -1535,6 +1660,17 @@ export const Cluster: GenService<{
     methodKind: "unary";
     input: typeof StatusRequestSchema;
     output: typeof StatusResponseSchema;
+  },
+  /**
+   * Waits until this node has, on disk, the writes that each member had when the request arrived. If that takes too
+   * long, the response names the missing members.
+   *
+   * @generated from rpc crdtmesh.v1.Cluster.Sync
+   */
+  sync: {
+    methodKind: "unary";
+    input: typeof SyncRequestSchema;
+    output: typeof SyncResponseSchema;
   },
   /**
    * Removes a node that will not return from the voter lists, so that majorities no longer count it. Rejected if the

@@ -1,0 +1,84 @@
+"""Who wrote each part of a value, on the simulated cluster."""
+
+import pytest
+
+from crdtmesh.crdts import Operation
+from crdtmesh.replication.explain.writes import VALUES_BYTES_MAX, WRITES_MAX
+from crdtmesh.testing import simulated
+from crdtmesh.wire.gen.crdtmesh.v1.cluster_pb2 import RemoveMemberRequest
+
+pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::crdtmesh.testing.SimulationWarning")]
+
+WRITERS = {
+    "LWWRegister": ("", lambda value: Operation("set", (value,))),
+    "FWWRegister": ("", lambda value: Operation("set", (value,))),
+    "LWWMap": ("minutes", lambda value: Operation("put", ("minutes", value))),
+    "ORMap": ("north.minutes", lambda value: Operation("update", ("north", "LWWMap", "put", "minutes", value))),
+    "JsonDocument": ("north.minutes", lambda value: Operation("set", (("north",), {"minutes": value}))),
+}
+
+
+async def writes(client):
+    return [(each.part, each.node, each.value, each.is_read) for each in (await client.explain("farm", "zone")).writes]
+
+
+async def conflict(cluster, type_name, early, late):
+    cluster.partition("n3")
+    await cluster.client("n3").state.update("farm", "zone", type_name, early)
+    await cluster.advance("1m")
+    await cluster.client("n1").state.update("farm", "zone", type_name, late)
+    for node in cluster.names:
+        cluster.restart(node)
+    await cluster.recover()
+    await cluster.client("n2").sync()
+
+
+@pytest.mark.parametrize("type_name", WRITERS)
+@simulated(seeds=1)
+async def test_winner_and_loser_have_their_nodes_and_times_after_a_restart(cluster, type_name):
+    part, write = WRITERS[type_name]
+    await conflict(cluster, type_name, write(90), write(2))
+    early, late = (part, "n3", 90), (part, "n1", 2)
+    won, lost = (early, late) if type_name == "FWWRegister" else (late, early)
+    client = cluster.client("n2")
+    assert [(*won, True), (*lost, False)] == await writes(client)
+    first, second = (await client.explain("farm", "zone")).writes
+    assert 59 < abs((first.at - second.at).total_seconds()) < 62
+    if type_name != "FWWRegister":
+        await client.state.update("farm", "zone", type_name, write(5))
+        assert [(part, "n2", 5, True)] == await writes(client)
+
+
+@simulated(seeds=1)
+async def test_scalar_that_a_list_hides_is_not_read(cluster):
+    await conflict(cluster, "JsonDocument", Operation("set", (("a",), [7, 8])), Operation("set", (("a",), 1)))
+    found = await writes(cluster.client("n2"))
+    assert ("a", "n1", 1, False) == found[0]
+    assert {("a[0]", "n3", 7, True), ("a[1]", "n3", 8, True)} == set(found[1:])
+
+
+@simulated(seeds=1)
+async def test_writer_keeps_its_name_after_many_restarts_and_its_removal(cluster):
+    await cluster.client("n3").register("farm", "zone").set(1)
+    for _ in range(3):
+        await cluster.advance(2)
+        cluster.restart("n3")
+        await cluster.recover()
+    cluster.crash("n3")
+    await cluster.advance("2m")
+    await cluster.client("n1").unary("Cluster.RemoveMember", RemoveMemberRequest(name="n3"))
+    await cluster.advance("1m")
+    assert [("", "n3", 1, True)] == await writes(cluster.client("n2"))
+
+
+@simulated(count=1, seeds=1)
+async def test_large_map_lists_its_newest_keys_and_omits_values_beyond_the_limit(cluster):
+    client = cluster.client()
+    puts = [Operation("put", (f"k{number}", number)) for number in range(WRITES_MAX + 5)]
+    for batch in (puts[:5], puts[5:500], puts[500:], [Operation("put", ("big", "x" * VALUES_BYTES_MAX))]):
+        await client.state.update("farm", "zone", "LWWMap", batch)
+        await cluster.advance(1)
+    big, *others = (await client.explain("farm", "zone")).writes
+    assert ("big", True) == (big.part, big.is_omitted)
+    assert WRITES_MAX - 1 == len(others)
+    assert all(f"k{each.value}" == each.part and each.value >= 5 for each in others)
