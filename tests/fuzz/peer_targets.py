@@ -292,7 +292,12 @@ TARGETS: Final = (
         lambda: [START.token().encode()],
         lambda data: parse_token(data.decode("utf-8", "replace")),
     ),
-    Target("row_block", ("crdtmesh.replication.state.row",), _row_blocks, _row_block),
+    Target(
+        "row_block",
+        ("crdtmesh.replication.state.entries.row", "crdtmesh.replication.state.shards.row"),
+        _row_blocks,
+        _row_block,
+    ),
     Target("mdns_aliases", ("gossip.discovery.mdns",), lambda: [b"10.0.0.2,fd00::2"], _mdns_aliases),
     Target("peer_calls", ("crdtmesh.runtime.routing.peer_codec",), _peer_call_seeds, _peer_calls),
     Target(

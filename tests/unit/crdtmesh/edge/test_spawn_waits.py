@@ -27,7 +27,7 @@ class Engine:
 
     def __init__(self, *, awaits_host: bool) -> None:
         instances = SimpleNamespace(kind=self.kind, spawnable=self.spawn)
-        self.runtime = SimpleNamespace(awaits_host=awaits_host, instances=instances)
+        self.runtime = SimpleNamespace(startup=SimpleNamespace(awaits_host=awaits_host), instances=instances)
         self.looks = 0
 
     def kind(self, _: Any) -> Kind | None:

@@ -60,14 +60,14 @@ def test_update_of_a_key_visits_no_other_key() -> None:
     assert a == b
 
 
-def test_redelivered_update_visits_no_other_key() -> None:
+def test_redelivered_update_joins_no_key() -> None:
     a, b = two_with(20)
     delta = a.apply(Operation("increment", ("key 7", 2)))
     assert delta is not None
     b.join(delta)
     COUNTED.asked = 0
     b.join(delta)
-    assert 1 == COUNTED.asked
+    assert 0 == COUNTED.asked
     assert a == b
 
 

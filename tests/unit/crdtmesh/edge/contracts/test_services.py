@@ -29,7 +29,7 @@ NOBODY: Final[Any] = None
 def contracts_of(folder: Path, text: str) -> Contracts:
     """Builds the services of a file, without a node."""
     (folder / "hall.proto").write_text(text)
-    runtime = SimpleNamespace(awaits_host=False, instances=SimpleNamespace(kind={}.get))
+    runtime = SimpleNamespace(startup=SimpleNamespace(awaits_host=False), instances=SimpleNamespace(kind={}.get))
     return Contracts(
         SimpleNamespace(runtime=runtime),
         NOBODY,

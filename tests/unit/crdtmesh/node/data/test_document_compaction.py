@@ -36,7 +36,9 @@ def engine_of(
     replica: Replica, *, reaches: Callable[[str], bool] = bool, wake: Callable[[], None] = lambda: None, **others: Any
 ) -> Any:
     """A fake engine with only what compaction needs."""
-    return SimpleNamespace(replica=replica, runtime=SimpleNamespace(reaches=reaches), wake=wake, **others)
+    return SimpleNamespace(
+        replica=replica, runtime=SimpleNamespace(reports=SimpleNamespace(reaches=reaches)), wake=wake, **others
+    )
 
 
 class Nodes:

@@ -102,11 +102,12 @@ async def test_counters_beyond_the_limit_are_left_for_the_next_request(
     assert 0 == stranded.amount
 
 
-async def test_lists_of_many_former_disks_are_deleted_unless_they_hold_rights(office: Engine) -> None:
+async def test_lists_of_many_former_disks_are_deleted_unless_they_hold_rights(office, monkeypatch) -> None:
+    monkeypatch.setattr(stranded_rights, "_FORMER_DISKS_MAX", 3)
     for number in range(20):
         record(office, f"pod-{number}", f"{number:032x}")
     await tracker(office, "office").reclaim(ReclaimRequest(dry_run=True))
-    assert {"office", "till"} == {disk.node for disk in read_disks(office.replica)}
+    assert {"office", "till", "pod-18", "pod-19"} == {disk.node for disk in read_disks(office.replica)}
 
 
 async def test_command_is_refused_without_a_majority(monkeypatch: pytest.MonkeyPatch) -> None:
