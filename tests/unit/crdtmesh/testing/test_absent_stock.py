@@ -46,11 +46,12 @@ def test_policy_that_names_the_error_sells_once_when_the_stock_is_back():
         cluster.crash("n3")
         await cluster.advance(6)
         client = cluster.client("n1")
+        await client.send("shop", "stock", "sell", 500, delay=0)
+        await cluster.advance(1)  # so that no failure of an earlier turn undoes it, which the policy would retry
         for count, target in [(1, ("stock", "sell")), (4, ("till", "forward")), (16, ("till", "nest"))]:
             await client.send("shop", *target, count, delay=0)
         await client.submit("shop", "till", "forward", 8)
         await client.submit("shop", "till", "nest", 2)
-        await client.send("shop", "stock", "sell", 500, delay=0)
         await cluster.advance(10)
         assert {1, 2, 4, 8, 16} == {count for count in sales if sales.count(count) > 1}
         await cluster.recover()
