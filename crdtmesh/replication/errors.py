@@ -52,6 +52,14 @@ class TokenInvalid(ReplicationError):
     """The bytes are not a session token of this cluster. Nothing was done."""
 
 
+class CursorRefused(ReplicationError):
+    """A stream's cursor or page token cannot be used; the message names the remedy."""
+
+
+class StreamFull(ReplicationError):
+    """A stream has reached its limit, and too little of it has expired. Nothing was appended."""
+
+
 class SnapshotInUse(ReplicationError):
     """An update bypassed the snapshot that an actor's turn holds on its key, or a second snapshot was opened.
 

@@ -57,6 +57,8 @@ class Timer(enum.IntEnum):
     """Fires whenever this node's time as the only voter doubles, to record the mesh's age (`quorum.bootstrap`)."""
     BASES = enum.auto()
     """Moves the dots of ended runs into the shared bases (`ended_runs.base_exchange`)."""
+    STREAMS = enum.auto()
+    """Sweeps streams, and ends their followers' waits at gaps (`streams.streams`)."""
     SUCCESSION = enum.auto()
     """Claims and confirms ended runs, so that counters can fold their totals (`ended_runs.succession`)."""
     ANNOUNCE = enum.auto()

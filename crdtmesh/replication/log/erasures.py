@@ -8,6 +8,7 @@ from typing import Final
 
 from crdtmesh.replication.levels import MESH_SYSTEM
 from crdtmesh.replication.state.entries.operation_ids import SEPARATOR
+from crdtmesh.replication.state.entries.stream_keys import STREAM_MARK
 from crdtmesh.replication.task_kinds import NEVER_NS, Timer, TimerKey, Timers
 
 DELAY_NS: Final = 4_000_000_000
@@ -35,7 +36,9 @@ class Erasures:
 
     def deleted(self, system: str, key: str = "") -> None:
         """Records that an entry was deleted, or without `key` that some entries may have been."""
-        if system == MESH_SYSTEM or SEPARATOR in key:
+        if system == MESH_SYSTEM or (
+            SEPARATOR in key and f"{STREAM_MARK}/" not in key
+        ):  # a stream's blocks hold users' data
             return
         self._is_unwritten = True
         if self._due_ns == NEVER_NS:

@@ -15,7 +15,7 @@ from crdtmesh.edge.unary_calls import Reply
 from crdtmesh.engine.ports import CommitLost, LevelUnreached
 from crdtmesh.engine.watch_streams import WatchEnded
 from crdtmesh.identity.errors import IdentityError
-from crdtmesh.replication.errors import LimitExceeded, ReplicationError
+from crdtmesh.replication.errors import CursorRefused, LimitExceeded, ReplicationError, StreamFull
 from crdtmesh.replication.watch.watches import WatchRefused
 from crdtmesh.runtime.errors import ErrorCode, Outcome, RuntimeRefusal
 from crdtmesh.runtime.messages import CallFailure
@@ -30,6 +30,8 @@ _CODES: Final[dict[type[Exception], ErrorCode]] = {
     LevelUnreached: ErrorCode.TIMEOUT,
     UnknownType: ErrorCode.INVALID_REQUEST,
     LimitExceeded: ErrorCode.INVALID_REQUEST,
+    CursorRefused: ErrorCode.INVALID_REQUEST,
+    StreamFull: ErrorCode.LIMIT_REACHED,
     LevelInvalid: ErrorCode.INVALID_REQUEST,
     CronInvalid: ErrorCode.INVALID_REQUEST,
     IdentityError: ErrorCode.INVALID_REQUEST,
