@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import AsyncGenerator
-from typing import Final
+from typing import Final, TypeVar
 
-from crdtmesh.edge.contracts.contract_call import Answer
+Answer = TypeVar("Answer")
 
 KEEPALIVE_S: Final = 15.0
 """The longest silence of an event stream. Many proxies allow a minute, and some only half of that."""
