@@ -14,9 +14,9 @@ from tests.kinds import writes
 from tests.kinds.actors import simulate
 from tests.kinds.writes import PERIOD_S, RUNS, SHOP, WRITES
 
-SERVICES = {"application": ("State.", "Actors.", "ActorHost."), "operator": ("Cluster.",)}
+SERVICES = {"application": ("State.", "Streams.", "Actors.", "ActorHost."), "operator": ("Cluster.",)}
 WITHOUT_DURABLE_EFFECT = {
-    *("State.Get", "State.List", "State.Watch", "State.FlushWatch"),
+    *("State.Get", "State.List", "State.Watch", "State.FlushWatch", "Streams.Read", "Streams.Follow"),
     *("Actors.Subscribe", "Actors.Probe", "Actors.List", "Actors.History", "Actors.Calls", "Actors.KeptCalls"),
     *("Actors.FindWork", "Actors.CheckRelease"),
     *("Cluster.Members", "Cluster.Status", "Cluster.Sync", "Cluster.Explain", "Cluster.Changes"),

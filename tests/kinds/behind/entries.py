@@ -1,9 +1,13 @@
 """Rows for histories and the service `State`."""
 
+from datetime import UTC, datetime, timedelta
+
 from crdtmesh.crdts import Operation
 from crdtmesh.sdk.errors import LockTaken
 from tests.kinds.behind.actors import SHOP
 from tests.kinds.behind.cell import Cell
+
+_LONG_AGO = datetime(2001, 1, 1, tzinfo=UTC)
 
 
 class History(Cell):
@@ -76,6 +80,25 @@ class RemovalOfANewEntryAtAMajority(_Entry):
 
 class RemovalOfAChangedEntryAtAMajority(RemovalOfANewEntryAtAMajority):
     before = _Entry.before
+
+
+class AppendToAStream(Cell):
+    async def before(self, client):
+        await client.stream(SHOP, self.name).append("old", at=_LONG_AGO)
+
+    async def missed(self, client):
+        await client.stream(SHOP, self.name).append("missed")
+
+    async def act(self, client):
+        return await client.stream(SHOP, self.name).append("new")
+
+    async def after(self, client):
+        return sorted([record.value async for record in client.stream(SHOP, self.name).read()])
+
+
+class TrimOfAStream(AppendToAStream):
+    async def act(self, client):
+        return await client.stream(SHOP, self.name).trim(before=_LONG_AGO + timedelta(days=1))
 
 
 class CompareAndSet(Cell):

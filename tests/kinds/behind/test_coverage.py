@@ -55,10 +55,12 @@ METHODS = {
     "State.List": entries.ListAtAMajority,
     "State.Swap": entries.Swap,
     "State.Update": entries.UpdateOfAnExtendedEntry,
+    "Streams.Append": entries.AppendToAStream,
+    "Streams.Trim": entries.TrimOfAStream,
     **because("a local read", "Actors.List, Actors.Calls, Actors.KeptCalls, Actors.FindWork, Actors.Probe"),
-    **because("a local read", "Cluster.Members, Cluster.Status, Cluster.Explain, Cluster.Changes"),
+    **because("a local read", "Cluster.Members, Cluster.Status, Cluster.Explain, Cluster.Changes, Streams.Read"),
     **because("it catches up with every member", "Cluster.Sync"),
-    **because("it shows what arrives, and stores nothing", "Actors.Subscribe, State.Watch"),
+    **because("it shows what arrives, and stores nothing", "Actors.Subscribe, State.Watch, Streams.Follow"),
     **because("it carries other methods", "Multiplex.Unary, Shortcuts.Open"),
     **because("it uses the node's identity files, which are not part of the copy", "Cluster.Revoke, Tickets.Issue"),
 }
@@ -93,6 +95,7 @@ RUNTIME_DUTIES = {
 
 REPLICA_DUTIES = {
     "SUCCESSION": duties.RightsOfAnEndedRun,
+    **because("it needs a current lease", "STREAMS"),
     **because("it only resumes or ends requests", "LEVEL, TOKEN, EXPLANATION"),
     **because("it replicates", "WRITE, FORWARD, PUSH, ANNOUNCE, BACKGROUND, ROUND, LACK, AUDIT, STEP"),
     **because("it changes no value", "LEASE, AGE, BASES, TRIM"),

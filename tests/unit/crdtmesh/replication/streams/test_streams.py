@@ -1,0 +1,266 @@
+"""The marks, the clock and the limits of streams, on replicas that are driven by hand."""
+
+import random
+
+import pytest
+
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.replication.errors import CursorRefused, StreamFull
+from crdtmesh.replication.streams import layout, reading, segments, streams, sweep
+from crdtmesh.replication.streams.appending import chunks_of
+from crdtmesh.replication.streams.following import GAP_WAIT_NS, Follower
+from crdtmesh.replication.streams.layout import DAY_MS, HOUR_MS
+from crdtmesh.replication.streams.reading import Page, Selection
+from crdtmesh.replication.update import Update
+from tests.unit.crdtmesh.replication.mesh import Mesh
+
+HEAD = layout.head_key("farm", "soil")
+END_MS = segments.AT_MS_MAX + 1
+
+
+class Farm:
+    """Replicas that exchange nothing until `sync`. A record's value is also its time."""
+
+    def __init__(self, *names):
+        self.mesh = Mesh(names)
+        self.names = names
+
+    def sync(self, a="a", b="b"):
+        self.mesh.connect(a, b)
+        for _ in range(20):
+            self.mesh.drain()
+            if self.mesh.digests(a) == self.mesh.digests(b):
+                break
+            self.mesh.advance()
+        assert self.mesh.digests(a) == self.mesh.digests(b)
+        self.mesh.disconnect(a, b)
+
+    def index(self, name):
+        self.mesh[name].flush()
+        index = self.mesh[name].replica.streams.index(HEAD)
+        index.refresh()
+        return index
+
+    def append(self, name, numbers, *, retention_ms=0, wall_ms=0, key=""):
+        chunks = chunks_of([segments.row_of(number, key, number) for number in numbers])
+        self.mesh[name].replica.streams.append(
+            HEAD, chunks, retention_ms=retention_ms, operation_id="", now_ns=0, wall_ms=self.mesh.wall_ms + wall_ms
+        )
+
+    def trim(self, name, before_ms=END_MS):
+        self.index(name)
+        return sum(self.mesh[name].replica.streams.trimming(HEAD, before_ms))
+
+    def sweep(self, name, passed_ms, *, is_everyone_back=True):
+        def write(parts):
+            self.mesh[name].replica.apply(Update(*parts[0], parts[1:]), wall_ms=self.mesh.wall_ms)
+            self.index(name)
+
+        list(sweep.sweeping(self.index(name), write, passed_ms, name, lambda _: is_everyone_back))
+
+    def read(self, name, *, key=None, since_ms=0, until_ms=END_MS, last=0):
+        found, token = [], ""
+        while True:
+            page = Page(self.index(name), Selection(key, since_ms, until_ms, last), token)
+            list(page.reading())
+            found += [segments.unpacked(record[5]) for record in page.records]
+            if not (token := page.next_token):
+                return found
+
+    def follow(self, name, cursor=""):
+        """Returns the values, the number of missing records, and the cursor."""
+        follower, found, missing = Follower(HEAD, cursor), [], 0
+        while (batch := follower.take(self.index(name), 0)) is not None:
+            found += [segments.unpacked(record[5]) for record in batch.records]
+            missing, cursor = missing + batch.missing, batch.cursor
+        return found, missing, cursor
+
+
+def test_stored_layout_stays_as_released():
+    farm = Farm("a")
+    farm.append("a", [5, 7], retention_ms=DAY_MS, key="k")
+    farm.trim("a", before_ms=6)
+    (block,) = farm.index("a").blocks.values()
+    writer = f"a/86400000/0/{block.writer.id}"
+    data = b"\x00\x93\x92\x05\x02\x92\xa1k\xa1k\x92\xc4\x01\x05\xc4\x01\x07"
+
+    assert ("farm", f"soil\0stream/{writer}/0", "LWWMap") == block.key
+    assert {"0-1": (5, 7, farm.mesh.wall_ms, data)} == farm.mesh.value("a", block.key)
+    farm.sweep("a", 9)
+    farm.sweep("a", 1)
+    assert {"clock": (10, "a"), f"{writer}/0-0": (9,)} == farm.mesh.value("a", HEAD)
+    assert {"1-1", "arrived"} == farm.mesh.value("a", block.key).keys()
+    assert (1, 10, "a") == farm.mesh.value("a", block.key)["arrived"]
+
+
+def test_removal_at_a_node_that_was_away_for_a_month_is_still_counted():
+    farm = Farm("a", "b")
+    farm.append("a", [1])
+    farm.trim("a")
+    farm.sweep("a", HOUR_MS)
+    farm.sync()
+    _, _, cursor = farm.follow("a")
+    farm.append("b", [2, 3])
+    farm.trim("b")
+    for _ in range(3):
+        farm.sweep("a", 20 * DAY_MS)
+        _, _, cursor = farm.follow("a", cursor)
+    assert not farm.index("a").head.marks
+    farm.sync()
+    farm.sweep("a", HOUR_MS)
+
+    assert ([], 2) == farm.follow("a", cursor)[:2]
+
+
+def test_cursor_is_refused_if_it_has_missed_a_dropped_mark_or_is_a_month_ahead():
+    farm = Farm("a", "b")
+    _, _, old = farm.follow("a")
+    farm.append("a", [1])
+    farm.sync()
+    farm.trim("a")
+    for _ in range(4):
+        farm.sweep("a", 20 * DAY_MS)
+
+    with pytest.raises(CursorRefused, match="too old"):
+        farm.follow("a", old)
+    with pytest.raises(CursorRefused, match="a month behind"):
+        farm.follow("b", farm.follow("a")[2])
+
+
+def test_mark_stays_while_its_node_is_away():
+    farm = Farm("a", "b")
+    farm.append("b", range(1_000))
+    farm.sync()
+    farm.trim("a")
+    farm.append("b", range(1_000, 1_030))  # it seals the block
+    for _ in range(4):
+        farm.sweep("a", 20 * DAY_MS, is_everyone_back=False)
+    farm.sync()
+
+    assert list(range(1_000, 1_030)) == farm.read("a")
+    farm.sweep("a", HOUR_MS)
+    assert [[(1_000, 1_029)]] == [block.spans for block in farm.index("a").blocks.values()]
+
+
+def test_records_of_a_mesh_that_joins_an_older_one_get_their_whole_retention():
+    farm = Farm("a", "b")
+    farm.sweep("a", 100 * DAY_MS)
+    farm.append("b", [1], retention_ms=DAY_MS)
+    farm.sweep("b", HOUR_MS)
+    farm.sync()
+    for _ in range(2):
+        farm.sweep("a", HOUR_MS)
+
+    assert [1] == farm.read("a")
+    farm.sweep("a", DAY_MS)
+    assert [] == farm.read("a")
+
+
+def gap_at_b():
+    """Returns a farm whose node `b` has the first and the third of three blocks of `a`."""
+    farm = Farm("a", "b")
+    farm.append("a", range(3 * 1_024))
+    for block in sorted(farm.index("a").blocks.values(), key=lambda block: block.spans)[::2]:
+        puts = [Operation("put", item) for item in farm.mesh.value("a", block.key).items()]
+        farm.mesh.update("b", block.key, *puts)
+    return farm
+
+
+def test_follower_waits_at_a_gap_and_still_gets_the_late_records():
+    farm, follower = gap_at_b(), Follower(HEAD, "")
+
+    def numbers(now_ns):
+        batch = follower.take(farm.index("b"), now_ns)
+        return batch and [record[2] for record in batch.records]
+
+    assert list(range(1_024)) == numbers(0)
+    assert numbers(0) is None
+    assert GAP_WAIT_NS == follower.due_ns
+    assert list(range(2_048, 3_072)) == numbers(GAP_WAIT_NS)
+    farm.sync()
+    assert list(range(1_024, 2_048)) == numbers(GAP_WAIT_NS)
+
+
+def test_trim_does_not_hide_records_that_its_node_lacks():
+    farm = gap_at_b()
+
+    assert 2_048 == farm.trim("b")
+    farm.sync()
+    assert list(range(1_024, 2_048)) == farm.read("b")
+
+
+def test_blocks_of_a_large_shard_transfer_are_indexed():
+    farm = Farm("a", "b")
+    for number in range(600):
+        farm.append("a", [number], wall_ms=2 * HOUR_MS * number)
+    farm.index("a")
+    farm.mesh.forget_all("a")  # so that repair cannot send the events
+    farm.sync()
+    for _ in range(4):  # they are announced in steps
+        farm.mesh.advance()
+
+    assert list(range(600)) == farm.read("b")
+
+
+def test_full_stream_removes_only_as_much_as_needed_of_what_has_expired(monkeypatch):
+    farm = Farm("a")
+    for block in range(3):
+        farm.append("a", range(block * 1_024, (block + 1) * 1_024), retention_ms=DAY_MS, wall_ms=block)
+    monkeypatch.setattr(streams, "STREAM_BYTES_MAX", farm.index("a").size_bytes)
+
+    with pytest.raises(StreamFull, match="stream trim"):
+        farm.append("a", [5_000], wall_ms=HOUR_MS)
+    assert 3_072 == len(farm.read("a"))
+    farm.append("a", [5_000], wall_ms=2 * DAY_MS)
+    assert [*range(1_024, 3_072), 5_000] == farm.read("a")
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_pages_of_any_size_give_the_sorted_selection(seed, monkeypatch):
+    dice, farm, appended = random.Random(seed), Farm("a"), []
+    monkeypatch.setattr(reading, "PAGE_RECORDS", dice.choice([7, 40]))
+    monkeypatch.setattr(reading, "PAGE_BYTES", dice.choice([30, 10_000]))
+    monkeypatch.setattr(reading, "_BLOCKS_PER_PAGE", dice.choice([1, 3]))
+    for block in range(12):
+        times, key = [10 * block + dice.randrange(40) for _ in range(9)], dice.choice("xy")
+        farm.append("a", times, key=key, wall_ms=2 * HOUR_MS * block)
+        appended += [(time, key) for time in times]
+
+    assert sorted(time for time, _ in appended) == farm.read("a")
+    selected = sorted(time for time, key in appended if key == "x" and 20 <= time < 120)
+    assert selected == farm.read("a", key="x", since_ms=20, until_ms=120)
+    assert selected[-17:] == farm.read("a", key="x", since_ms=20, until_ms=120, last=17)
+
+
+@pytest.mark.parametrize("seed", range(12))
+def test_follower_at_changing_nodes_gets_or_counts_each_record_once(seed):
+    dice, farm = random.Random(seed), Farm("a", "b", "c")
+    _, _, cursor = farm.follow("a")
+    count, seen, missing = 0, [], 0
+
+    def follow(name):
+        nonlocal cursor, missing
+        found, removed, cursor = farm.follow(name, cursor)
+        seen.extend(found)
+        missing += removed
+
+    for step in range(40):
+        name, action = dice.choice(farm.names), dice.randrange(8)
+        if action < 3:
+            numbers = range(count, count := count + dice.choice([1, 3]))
+            farm.append(name, numbers, retention_ms=dice.choice([0, 3 * HOUR_MS]), wall_ms=step * HOUR_MS // 8)
+        elif action == 3:
+            farm.trim(name, dice.randrange(count + 1))
+        elif action == 4:
+            farm.sweep(name, 2 * HOUR_MS)
+        elif action == 5:
+            farm.sync(*dice.sample(farm.names, 2))
+        else:
+            follow(name)
+    for pair in ("ab", "bc", "ab"):
+        farm.sync(*pair)
+    follow("a")
+
+    assert len(seen) == len(set(seen))
+    assert count == len(seen) + missing
+    assert set(farm.read("c")) <= set(seen)
