@@ -31,6 +31,7 @@ BENCHMARKS: Final = (
     "stores",
     "scale",
     "volume",
+    "streams",
     "bursts",
     "overload",
     "large_mesh",
@@ -124,7 +125,7 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--case", action="append", default=[], help="only this case; may be repeated")
     parser.add_argument("--pairs", type=int, default=PAIRS_MIN, help="counted rounds after the warm-up (default: 5)")
     parser.add_argument("--seconds", type=float, default=2.0, help="length of one sample (default: 2)")
-    parser.add_argument("--keys", type=int, default=1_000_000, help="keys of `scale` and `volume` (default: 1,000,000)")
+    parser.add_argument("--keys", type=int, default=1_000_000, help="keys or readings (default: 1,000,000)")
     parser.add_argument("--jobs", type=int, default=100_000, help="waiting jobs of `growth` (default: 100,000)")
     parser.add_argument("--instances", type=int, default=10_000, help="instances of `bursts` (default: 10,000)")
     parser.add_argument("--nodes", type=int, default=30, help="nodes of `large_mesh` (default: 30)")

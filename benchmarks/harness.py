@@ -39,7 +39,7 @@ class Options:
         pairs: the number of counted rounds: at least 1, and at least PAIRS_MIN for a result that may be quoted.
         seconds: the length of one sample.
         cases: the names of the cases to run, or empty for all.
-        keys: the number of keys in the benchmark `scale`.
+        keys: the number of keys in the benchmark `scale`, and of readings in `streams`.
         jobs: the number of waiting jobs in the benchmark `growth`.
         instances: the number of instances in the benchmark `bursts`.
         nodes: the number of nodes in the benchmark `large_mesh`. Five of them vote.
