@@ -24,7 +24,7 @@ TYPESCRIPT = Path("typescript") / "src" / "wire"
 
 FILES = [
     *(f"crdtmesh/v1/{name}.proto" for name in ("actors", "cluster", "kept_calls", "shortcuts", "state")),
-    *(f"crdtmesh/v1/{name}.proto" for name in ("tickets", "values")),
+    *(f"crdtmesh/v1/{name}.proto" for name in ("streams", "tickets", "values")),
     *(f"spawn/actors/{name}.proto" for name in ("actor", "protocol")),
 ]
 

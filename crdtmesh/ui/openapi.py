@@ -151,7 +151,7 @@ _ERROR: Final = _object(error={**_FAILURE, "properties": {**_FAILURE["properties
 # Query parameters. Every request may also name the node to query, if there are several.
 _QUERIES: Final[Mapping[str, Schema]] = {
     "node": {**_TEXT, "description": "the node to query, if there are several"},
-    "key": {**_TEXT, "description": "overrides the key in the path, and accepts any key"},
+    "key": {**_TEXT, "description": "overrides the key in the path, and accepts any key; selects a stream's records"},
     "type": {**_TEXT, "description": "the entry's data type; required if several types share the key"},
     "read": {**_TEXT, "description": "local, to(N), majority or all: how many voters are read"},
     "write": {**_TEXT, "description": "local, to(N), majority or all: how many voters must store the write"},
@@ -170,6 +170,10 @@ _QUERIES: Final[Mapping[str, Schema]] = {
     "action": _TEXT,
     "offset": {**_INTEGER, "minimum": 0, "description": "the number of matching rows to skip"},
     "page_token": {**_TEXT, "description": "pages in a stable order: empty at first, then the last `next_page_token`"},
+    "since": {**_TEXT, "description": "only records from this time on: ISO 8601 with a zone"},
+    "until": {**_TEXT, "description": "only records from before this time"},
+    "before": {**_TEXT, "description": "remove only records from before this time: ISO 8601 with a zone"},
+    "last": {**_INTEGER, "minimum": 0, "maximum": 100_000, "description": "only the last of the selected records"},
     "entry_system": _TEXT,
     "entry_key": {**_TEXT, "description": "a key of `entry_system` that is watched on its own, as `entry` events"},
     "batch": {**_TEXT, "description": "if present, queued events are sent as one message: [[name, content], ...]"},
@@ -245,6 +249,7 @@ def document(actors: Iterable[ActorInfo]) -> Schema:
             ),
             "delete": _operation("Removes an entry", _object(is_found=_FLAG), ("key", "parent", "type", "write")),
         },
+        **_streams(),
         "explain/{system}/{key}": _get(
             "The writers of an entry", definitions.of(Explanation), "key", "parent", "type", "peer"
         ),
@@ -307,6 +312,24 @@ def _events() -> Schema:
     operation = _operation(summary, {}, ("system", "entry_system", "entry_key", "after", "batch"))
     operation["responses"]["200"]["content"] = {"text/event-stream": {"schema": _TEXT}}
     return {"get": operation}
+
+
+def _streams() -> dict[str, Schema]:
+    record = _object(at=_TEXT, key=_TEXT, value={}, node=_TEXT, id=_TEXT)
+    retention = {**_NUMBER, "description": "for how many seconds the records stay; forever if missing"}
+    append = _optional(records=_list({**record, "required": ["value"]}), retention=retention, write=_QUERIES["write"])
+    page = _object(records=_list(record), next_page_token=_TEXT)
+    summary = "Server-sent events, each a batch of a stream: `records`, `missing` and `cursor`"
+    follow = _operation(summary, {}, (), _optional(cursor=_TEXT))
+    follow["responses"]["200"]["content"] = {"text/event-stream": {"schema": _TEXT}}
+    return {
+        "streams/{system}/{name}": {
+            **_get("A stream's records by time, in pages", page, "key", "since", "until", "last", "page_token"),
+            "post": _operation("Appends records to a stream", _object(is_appended=_FLAG), (KEY_HEADER,), append),
+            "delete": _operation("Removes a stream's oldest records", _object(removed=_INTEGER), ("before", "write")),
+        },
+        "streams/{system}/{name}/follow": {"post": follow},
+    }
 
 
 def _actions(actor: ActorInfo, schemas: dict[str, Schema]) -> dict[str, Schema]:

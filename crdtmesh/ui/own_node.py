@@ -46,7 +46,7 @@ class OwnPage:
         from crdtmesh.ui.api import MeshApi
         from crdtmesh.ui.feed import Feed, Source
 
-        sources = {self._name: Source(self._unary, self._watch, self._find_types)}
+        sources = {self._name: Source(self._unary, self._watch, self._find_types, lambda: self._open_follow)}
         return MeshApi(sources, Feed(sources))
 
     async def _find_types(self, _: str) -> DescriptorPool | None:
@@ -68,6 +68,11 @@ class OwnPage:
             raise call_error(error) from None
         require_success(response, context.trailers)
         return response
+
+    async def _open_follow(self, request: Any, failure: CallError | None) -> _Stream:
+        if failure is not None:  # there is no other node to turn to
+            raise failure
+        return _Stream(self._methods.found["Streams.Follow"], request)
 
     def _watch(self, system: str, key: str | None = None, *, token: str = "") -> AsyncGenerator[WatchEvent, None]:
         """Watches a system or a key in this process, like `Client.watch`."""

@@ -153,7 +153,7 @@ func respondsOnNewConnection(ctx context.Context, node *connection) bool {
 func followWatched[Q, A any](ctx context.Context, node *connection, method string, request *Q, take func(*A) bool) error {
 	detector := node.silence.Load()
 	// A subscription alone is no reason to leave a node that may only be paused, because it would miss messages.
-	if method == "crdtmesh.v1.State/Watch" {
+	if method == "crdtmesh.v1.State/Watch" || method == "crdtmesh.v1.Streams/Follow" {
 		detector.watches.Add(1)
 		defer detector.watches.Add(-1)
 	}

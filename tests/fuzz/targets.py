@@ -5,7 +5,7 @@ Each target catches the errors that its parser declares. Any other exception is 
 
 from typing import Final
 
-from tests.fuzz import client_targets, crdt_targets, peer_targets, settings_targets, trust_targets
+from tests.fuzz import client_targets, crdt_targets, peer_targets, settings_targets, stream_targets, trust_targets
 from tests.fuzz.engine import Target
 
 __all__ = ["TARGETS", "Target"]
@@ -15,5 +15,6 @@ TARGETS: Final = (
     *peer_targets.TARGETS,
     *crdt_targets.TARGETS,
     *client_targets.TARGETS,
+    *stream_targets.TARGETS,
     *trust_targets.TARGETS,
 )

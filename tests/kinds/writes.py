@@ -115,6 +115,19 @@ async def is_paused(mesh, name):
     return name in [each.actor for each in (await mesh.client.status()).pauses]
 
 
+@writes("Streams.Append")
+async def append_to_stream(mesh, name):
+    yield lambda client: client.stream(SHOP, name).append(1)
+    yield [record.value async for record in mesh.client.stream(SHOP, name).read()] == [1]
+
+
+@writes("Streams.Trim")
+async def trim_stream(mesh, name):
+    await mesh.client.stream(SHOP, name).append(1)
+    yield lambda client: client.stream(SHOP, name).trim()
+    yield not [record async for record in mesh.client.stream(SHOP, name).read()]
+
+
 @writes("State.Update")
 async def update(mesh, name):
     yield lambda client: client.counter(SHOP, name).increment()

@@ -6,6 +6,7 @@ import type { Connection } from './connection.js'
 import { notApplied, statusError } from './errors.js'
 import type { Transport } from './transport.js'
 import { State } from './wire/crdtmesh/v1/state_pb.js'
+import { Streams } from './wire/crdtmesh/v1/streams_pb.js'
 
 /**
  * Yields the messages of a streaming call, and reopens the call after transient errors. To resume at another position,
@@ -21,7 +22,7 @@ export function follow<I extends DescMessage, O extends DescMessage>(
     yield request
   }
   // A subscription alone is no reason to leave a node that may only be paused, because it would miss messages.
-  const isWatch = Object.is(method, State.method.watch)
+  const isWatch = Object.is(method, State.method.watch) || Object.is(method, Streams.method.follow)
   return reopened(mesh, signal, async function* ({ transport, headers, activity }, ended) {
     const call = new AbortController()
     ended.addEventListener('abort', () => call.abort())

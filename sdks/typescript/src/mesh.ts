@@ -29,6 +29,7 @@ import { allKeptCalls, type KeptCall, keptCalls, type ScheduleOptions, schedule 
 import { LockReleases } from './lock-releases.js'
 import { type Lock, type LockOptions, withLock } from './locks.js'
 import { withoutIdentity } from './passed.js'
+import { RecordStream, type RecordStreamOptions } from './record-streams.js'
 import { waitForReplacement } from './silence.js'
 import { StateEntry } from './state.js'
 import { openStream, type Stream } from './stream.js'
@@ -39,6 +40,7 @@ import type { Value } from './values.js'
 import { Actors, type CallBatchSchema, PublishRequestSchema } from './wire/crdtmesh/v1/actors_pb.js'
 import { Cluster } from './wire/crdtmesh/v1/cluster_pb.js'
 import { State } from './wire/crdtmesh/v1/state_pb.js'
+import { Streams } from './wire/crdtmesh/v1/streams_pb.js'
 import { Tickets } from './wire/crdtmesh/v1/tickets_pb.js'
 import type { InvocationRequest } from './wire/spawn/actors/protocol_pb.js'
 
@@ -376,6 +378,11 @@ export class Mesh implements Transport {
     return new StateEntry(this, ...split(path))
   }
 
+  /** An append-only stream of records, such as `farm/soil`, which every node accepts even while it is offline. */
+  stream<T = Value>(path: string, options: RecordStreamOptions = {}): RecordStream<T> {
+    return new RecordStream(this, ...split(path), options)
+  }
+
   /** The entries of a system (`shop`), or those with a key prefix (`shop/stock/`), to list or to watch. */
   entries<T = Value>(path: string): Entries<T> {
     const [system, ...prefix] = path.split('/')
@@ -488,7 +495,7 @@ export class Mesh implements Transport {
         LockReleases.of(this).recordAnswer(askedAt)
         return answer
       } catch (reason) {
-        const isRead = Object.is(method, State.method.get) || Object.is(method, State.method.list)
+        const isRead = [State.method.get, State.method.list, Streams.method.read].includes(method as never)
         if (isRead && reason instanceof NodeSilent) continue
         const refusal = reason instanceof Failure && reason.outcome === 'not_applied' ? reason.code : ''
         if (refusal === 'storage_failed') storeResends++
