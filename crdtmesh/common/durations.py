@@ -4,6 +4,8 @@ import re
 from datetime import timedelta
 from typing import Final, SupportsFloat, TypeAlias
 
+from crdtmesh.common.call_metadata import EXPIRES_MS_MAX
+
 Duration: TypeAlias = float | str | timedelta
 """A length of time in the Python API: seconds, a text such as "1m", or a `timedelta`. `seconds` converts it."""
 
@@ -76,6 +78,16 @@ def milliseconds(name: str, value: int | str | timedelta) -> int:
     if isinstance(value, str) and value.strip().removeprefix("-").isdecimal():
         return int(value)
     return round(1_000 * seconds(name, value)) if isinstance(value, str | timedelta) else value
+
+
+def expires_ms(value: object) -> int:
+    """Converts the argument `expires` to milliseconds. Raises like `seconds`, also if it is out of range."""
+    length_s = seconds("expires", value)
+    if not 0 < length_s * 1_000 <= EXPIRES_MS_MAX:
+        raise ValueError(
+            f"expires: expected more than 0 s and at most {EXPIRES_MS_MAX // _UNITS_MS['d']} days, got {value}"
+        )
+    return max(1, round(length_s * 1_000))
 
 
 def duration_text(length_ms: int) -> str:

@@ -97,9 +97,9 @@ func (m *Mesh) changeCalls(ctx context.Context, method string, ids []string) ([]
 
 // Schedule schedules an action by a cron expression until it is dropped: Schedule(ctx, report, "send", nil, "0 6 * *
 // *", "Europe/Berlin"). Each occurrence runs once in the mesh. An empty zone means UTC. It returns the first due time.
-// For operators.
-func Schedule(ctx context.Context, actor Actor, action string, argument any, times, zone string) (time.Time, error) {
-	call, err := actor.invocation(action, argument, nil)
+// [Expires] applies to each occurrence. For operators.
+func Schedule(ctx context.Context, actor Actor, action string, argument any, times, zone string, options ...CallOption) (time.Time, error) {
+	call, err := actor.invocation(action, argument, options)
 	if err != nil {
 		return time.Time{}, notApplied("invalid_request", "%v", err)
 	}

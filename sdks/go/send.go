@@ -40,6 +40,25 @@ func WithCallID(id string) CallOption {
 	}
 }
 
+// Expires makes a call durable. No attempt starts later than this after the due time; the call then becomes a dead
+// letter. It also applies to the occurrences of a [Schedule], but not to jobs.
+func Expires(limit time.Duration) CallOption {
+	return func(t *terms) {
+		WithMetadata("crdtmesh.expires", fmt.Sprint(limit.Milliseconds()))(t)
+		t.scheduled = max(1, t.scheduled)
+		if err := checkExpires(limit); err != nil {
+			t.err = err
+		}
+	}
+}
+
+func checkExpires(limit time.Duration) error {
+	if limit < time.Millisecond {
+		return fmt.Errorf("expected an expiry of 1ms or more, got %v", limit)
+	}
+	return nil
+}
+
 // StoredAt makes a call durable, and makes [Send] or [Submit] wait until it is stored at a consistency level. With
 // "majority", the work survives the loss of the accepting node's disk. It has no effect on the calls of a [Turn].
 func StoredAt(level string) CallOption {

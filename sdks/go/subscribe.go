@@ -6,6 +6,7 @@ import (
 	"errors"
 	"iter"
 	"strings"
+	"time"
 
 	"connectrpc.com/connect"
 
@@ -52,6 +53,14 @@ func (m *Mesh) Publish(ctx context.Context, system, topic string, message any, k
 // PublishStoredAt publishes a durable message, and returns when it is stored at a consistency level; see [StoredAt].
 func (m *Mesh) PublishStoredAt(ctx context.Context, system, topic string, message any, level string) error {
 	return m.publish(ctx, &wire.PublishRequest{System: system, Topic: topic, Keep: true, Write: level}, message)
+}
+
+// PublishExpiring publishes a durable message of which no delivery starts later than `expires`; see [Expires].
+func (m *Mesh) PublishExpiring(ctx context.Context, system, topic string, message any, expires time.Duration) error {
+	if err := checkExpires(expires); err != nil {
+		return notApplied("invalid_request", "%v", err)
+	}
+	return m.publish(ctx, &wire.PublishRequest{System: system, Topic: topic, Keep: true, ExpiresMs: uint64(expires.Milliseconds())}, message)
 }
 
 func (m *Mesh) publish(ctx context.Context, request *wire.PublishRequest, message any) (err error) {

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from crdtmesh.cli.actors.expires_option import expires_option
 from crdtmesh.cli.actors.schedules import schedule
 from crdtmesh.cli.support.client import JsonCommand, client_command, other_system, split_name
 from crdtmesh.cli.support.due_times import at_option, delay_option, parse_due
@@ -26,6 +27,7 @@ if TYPE_CHECKING:
 @click.option("--async", "is_async", is_flag=True, help="Return as soon as the call is queued, without its result.")
 @at_option
 @delay_option
+@expires_option
 @click.option("--call-id", default="", metavar="ID", help="Make the call durable; crdtmesh calls cancel takes the id.")
 @click.option("--cron", metavar="TIMES", help="Run the call on a cron schedule: '0 6 * * *' is daily at six.")
 @click.option("--zone", metavar="ZONE", help="Time zone of --cron. Default: this machine's.")
@@ -53,6 +55,7 @@ async def command(  # noqa: PLR0913 - one for each option
     is_async: bool,
     at: str | None,
     delay: str | None,
+    expires: str | None,
     call_id: str,
     cron: str | None,
     zone: str | None,
@@ -79,23 +82,36 @@ async def command(  # noqa: PLR0913 - one for each option
     system, name = split_name(actor)
     value = call_argument(argument)
     if everywhere:
-        if is_async or at or delay or call_id or cron or zone or operation_id or write or node or existing:
+        if is_async or at or delay or expires or call_id or cron or zone or operation_id or write or node or existing:
             raise ConfigError("--everywhere can't be combined with the other options of a call")
         await _everywhere(client, (system, name, parent), action, value, output=output)
         return
     if cron is not None or zone is not None:
         if is_async or at or delay or call_id or operation_id or write or node or existing or cron is None:
-            raise ConfigError("--cron can be combined only with --zone and --parent, and --zone needs --cron")
-        await schedule(client, (system, name, parent), action, value, cron=cron, zone=zone, output=output)
+            raise ConfigError(
+                "--cron can be combined only with --zone, --expires and --parent, and --zone needs --cron"
+            )
+        await schedule(
+            client, (system, name, parent), action, value, cron=cron, zone=zone, expires=expires, output=output
+        )
         return
-    if is_async or call_id or at is not None or delay is not None:
+    is_durable = bool(call_id or expires) or at is not None or delay is not None
+    if is_async or is_durable:
         if write is not None or operation_id or node:
-            words = "need a call that waits for its result; leave out --async, --at, --delay and --call-id"
+            words = "need a call that waits for its result; leave out --async, --at, --delay, --expires and --call-id"
             raise ConfigError(f"--write, --operation-id and --node {words}")
         await _send(
-            client, (system, name, parent), action, value, at=at, delay=delay, call_id=call_id, existing=existing
+            client,
+            (system, name, parent),
+            action,
+            value,
+            at=at,
+            delay=delay,
+            expires=expires,
+            call_id=call_id,
+            existing=existing,
         )
-        word = "queued" if at is None and delay is None and not call_id else "scheduled"
+        word = "scheduled" if is_durable else "queued"
         click.echo(json.dumps({word: True}) if output == "json" else word)
         return
     try:
@@ -148,15 +164,12 @@ async def _send(
     *,
     at: str | None,
     delay: str | None,
-    call_id: str,
-    existing: bool,
+    **options: Any,
 ) -> None:
     system, name, parent = actor
     time, delay_s = parse_due(at, delay)
     try:
-        await client.send(
-            system, name, action, value, parent=parent, at=time, delay=delay_s, call_id=call_id, existing=existing
-        )
+        await client.send(system, name, action, value, parent=parent, at=time, delay=delay_s, **options)
     except ValueError as error:
         if str(error).startswith("call_id"):
             raise ConfigError(f"--call-id{str(error).removeprefix('call_id')}") from None

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from crdtmesh.cli.actors.expires_option import expires_option
 from crdtmesh.cli.support.client import JsonCommand, client_command, split_name
 from crdtmesh.cli.support.store_level import write_option
 from crdtmesh.cli.support.values import call_argument
@@ -23,10 +24,19 @@ if TYPE_CHECKING:
 @click.option(
     "--operation-id", default="", metavar="ID", help="With --keep: stateful subscribers apply each ID only once."
 )
+@expires_option
 @write_option
 @client_command
 async def command(
-    client: Client, *, output: str, topic: str, argument: str | None, keep: bool, operation_id: str, write: str | None
+    client: Client,
+    *,
+    output: str,
+    topic: str,
+    argument: str | None,
+    keep: bool,
+    expires: str | None,
+    operation_id: str,
+    write: str | None,
 ) -> None:
     """Publish a message to the subscribers of a topic.
 
@@ -36,8 +46,8 @@ async def command(
 
     VALUE is read as for crdtmesh invoke.
     """
-    if operation_id and not (keep or write):
+    if operation_id and not (keep or write or expires):
         raise ConfigError("--operation-id identifies a durable message; add --keep")
     value = call_argument(argument)
-    await client.publish(*split_name(topic), value, keep=keep, write=write, operation_id=operation_id)
+    await client.publish(*split_name(topic), value, keep=keep, expires=expires, write=write, operation_id=operation_id)
     click.echo(json.dumps({"published": True}) if output == "json" else "published")

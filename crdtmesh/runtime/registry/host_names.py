@@ -76,6 +76,7 @@ class HostNames:
             channels=tuple(each._replace(action=stored(each.action)) for each in definition.channels),
             timers=tuple((stored(action), period_ms) for action, period_ms in definition.timers),
             crons=tuple((stored(action), times) for action, times in definition.crons),
+            cron_expiries=tuple((stored(action), times, ms) for action, times, ms in definition.cron_expiries),
             in_order=frozenset(map(stored, definition.in_order)),
             event_only=frozenset(map(stored, definition.event_only)),
             follows=tuple(map(followed, definition.follows)),

@@ -20,17 +20,19 @@ and the hash of the topic, unless the publisher has named the action.
 A traced message has 25 more bytes after its id: the trace id, the parent span and the flags. The trace's
 `tracestate` follows these bytes. An ancestry (`state.ancestry`) comes last.
 
+A message that expires has two more fields: when it was published, and its `expires`, both in milliseconds.
+
 A message's *position* orders it for delivery. It is the time in milliseconds followed by a counter. Each new position
 is higher than the positions that the node has assigned or seen before.
 """
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import lru_cache, partial
 from hashlib import blake2b
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
-from crdtmesh.common.call_metadata import TRACEPARENT, TRACESTATE
+from crdtmesh.common.call_metadata import EXPIRES_METADATA, TRACEPARENT, TRACESTATE
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.crdts.core.clock import DRIFT_MS_MAX
 from crdtmesh.crdts.core.values import PlainValue, first_items_of, items_of, plain
@@ -87,6 +89,8 @@ class Message(NamedTuple):
         publisher: the actor that sent it; None for a client.
         answers: the reply action: the publisher's action that receives the subscriber's result. Empty for none.
         trace: its trace context, from `packed_trace`; empty for none.
+        due_ms: when it was published, if it expires. `place` may be ahead of that, after a clock was set back.
+        expires_ms: see `Broadcast`.
     """
 
     place: int
@@ -96,16 +100,20 @@ class Message(NamedTuple):
     publisher: ActorAddress | None = None
     answers: str = ""
     trace: bytes = b""
+    due_ms: int = 0
+    expires_ms: int = 0
 
     @property
     def metadata(self) -> dict[str, str]:
-        """The metadata of the call that delivers the message: its operation id and its trace context."""
+        """The metadata of the call that delivers the message: its operation id, trace context and expiry."""
         metadata = {OPERATION_METADATA: self.name[:_NAME_BYTES].hex()}
         if self.trace:
             text = self.trace[:_TRACEPARENT_BYTES].hex()
             metadata[TRACEPARENT] = f"00-{text[:32]}-{text[32:48]}-{text[48:]}"
         if state := self.trace[_TRACEPARENT_BYTES:]:
             metadata[TRACESTATE] = state.decode(errors="replace")
+        if self.expires_ms:
+            metadata[EXPIRES_METADATA] = str(self.expires_ms)
         return metadata
 
     def to_plain(self) -> PlainValue:
@@ -113,7 +121,8 @@ class Message(NamedTuple):
         publisher = None if self.publisher is None else list(self.publisher)
         name, rest = self.name[:_NAME_BYTES], self.name[_NAME_BYTES:]
         name += self.trace + (rest and _ANCESTRY_MARK + rest)
-        return [self.place, name, self.type_url, self.payload, publisher, self.answers]
+        fields: list[PlainValue] = [self.place, name, self.type_url, self.payload, publisher, self.answers]
+        return [*fields, self.due_ms, self.expires_ms] if self.expires_ms else fields
 
 
 def packed_trace(traceparent: str, tracestate: str = "") -> bytes:
@@ -127,7 +136,22 @@ def message_in(element: bytes) -> Message | None:
     try:
         items = items_of(element, _FIELDS)  # three times as fast as `decode`
     except CodecError:  # a list of another length
+        return _expiring_message_in(element)
+    return _message_from(items)
+
+
+def _expiring_message_in(element: bytes) -> Message | None:
+    try:
+        items = items_of(element, _FIELDS + 2)
+    except CodecError:
         return None
+    message, due_ms, expires_ms = _message_from(items[:_FIELDS]), items[-2], items[-1]
+    if message is None or not (isinstance(due_ms, int) and isinstance(expires_ms, int) and expires_ms):
+        return None
+    return message._replace(due_ms=due_ms, expires_ms=expires_ms)
+
+
+def _message_from(items: Sequence[Any]) -> Message | None:
     match items:
         case (int(place), bytes(name), str(type_url), bytes(payload), publisher, str(answers)):
             address = None if publisher is None else address_in(plain(publisher))

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Concatenate, Final, NamedTuple, ParamSpec, TypeVar, overload
 
 from crdtmesh.common.cron_times import CronInvalid, CronTimes, parse_cron
-from crdtmesh.common.durations import Duration, seconds
+from crdtmesh.common.durations import Duration, expires_ms, seconds
 from crdtmesh.common.rates import parse_rate
 from crdtmesh.sdk.actors.retry import Retry
 from crdtmesh.sdk.errors import DefinitionError
@@ -41,6 +41,7 @@ class Marks:
         retry: the retry policy; None for the default.
         timer_ms: the period of its timer; None if it has no timer.
         crons: its cron schedules. Each occurrence runs once in the mesh.
+        cron_expiries: the `expires` of those schedules that have one, in milliseconds.
         topics: the topics to which it subscribes.
         follows: the actors or templates whose events it consumes, each with its `from_start` flag.
         followed_as: the method's earlier names, from `@follows(was=...)`.
@@ -57,6 +58,7 @@ class Marks:
     retry: Retry | None = None
     timer_ms: int | None = None
     crons: tuple[CronTimes, ...] = ()
+    cron_expiries: dict[CronTimes, int] = field(default_factory=dict)
     topics: tuple[str, ...] = ()
     follows: tuple[tuple[str, bool], ...] = ()
     followed_as: tuple[str, ...] = ()
@@ -137,8 +139,10 @@ def action(
 @overload
 def timer(*, every: Duration) -> Callable[[F], F]: ...
 @overload
-def timer(*, cron: str, zone: str = "UTC") -> Callable[[F], F]: ...
-def timer(*, every: Any = None, cron: str | None = None, zone: str = "UTC") -> Callable[[F], F]:
+def timer(*, cron: str, zone: str = "UTC", expires: Duration | None = None) -> Callable[[F], F]: ...
+def timer(
+    *, every: Any = None, cron: str | None = None, zone: str = "UTC", expires: Duration | None = None
+) -> Callable[[F], F]:
     """Makes a method an action that the node calls periodically, without an argument, once the actor is active.
 
         @timer(cron="0 6 * * *", zone="Europe/Berlin")
@@ -155,13 +159,16 @@ def timer(*, every: Any = None, cron: str | None = None, zone: str = "UTC") -> C
         cron: instead of `every`: minute, hour, day, month and weekday, or a name such as `@daily`. A method may have
             several decorators.
         zone: the time zone of `cron`.
+        expires: with `cron`, no attempt starts later than this after an occurrence; it then becomes a dead letter.
 
     Raises:
         DefinitionError: the period is too short or too long, the expression is invalid or never fires, the zone is
-            unknown, or both `every` and `cron` are given.
+            unknown, both `every` and `cron` are given, or `expires` is out of range or lacks `cron`.
     """
     if cron is not None:
-        return _scheduled(every, cron, zone)
+        return _scheduled(every, cron, zone, expires)
+    if expires is not None:
+        raise DefinitionError("timer: expires= needs cron=, because the calls of every= are not stored")
     try:
         every_s = seconds("every", every)
     except (TypeError, ValueError) as error:
@@ -179,12 +186,13 @@ def timer(*, every: Any = None, cron: str | None = None, zone: str = "UTC") -> C
     return mark
 
 
-def _scheduled(every: Any, cron: str, zone: str) -> Callable[[F], F]:
+def _scheduled(every: Any, cron: str, zone: str, expires: Duration | None) -> Callable[[F], F]:
     if every is not None:
         raise DefinitionError("timer: expected every= or cron=, got both; put two decorators")
     try:
         times = parse_cron(cron, zone)
-    except CronInvalid as error:
+        limit_ms = 0 if expires is None else expires_ms(expires)
+    except (CronInvalid, TypeError, ValueError) as error:
         raise DefinitionError(f"timer: {error}") from None
     if times.warning:
         warnings.warn(f"timer: {times.warning}", stacklevel=3)
@@ -192,6 +200,8 @@ def _scheduled(every: Any, cron: str, zone: str) -> Callable[[F], F]:
     def mark(method: F) -> F:
         marks = _marks(method)
         marks.crons = (times, *marks.crons)
+        if limit_ms:
+            marks.cron_expiries[times] = limit_ms
         return method
 
     return mark

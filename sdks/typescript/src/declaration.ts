@@ -44,9 +44,10 @@ export interface ActorOptions {
   timers?: Record<string, number>
   /**
    * Actions that run on a cron schedule, once in the mesh, with an optional time zone (UTC by default): `{ report: ['0
-   * 6 * * *', 'Europe/Berlin'] }`.
+   * 6 * * *', 'Europe/Berlin'] }`. With a third item, no attempt starts more than that many seconds after an
+   * occurrence.
    */
-  crons?: Record<string, [times: string, zone?: string]>
+  crons?: Record<string, [times: string, zone?: string, expires?: number]>
   /** Subscriptions, from topic to action: `{ sold: 'count' }`; see `Turn.broadcast`. */
   listens?: Record<string, string>
   /** Actions that get durable messages one at a time, in the order in which each node published them. */

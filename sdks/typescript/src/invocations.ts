@@ -1,6 +1,7 @@
 /** One-way calls, which may be delayed. */
 import { create } from '@bufbuild/protobuf'
 import { AnySchema } from '@bufbuild/protobuf/wkt'
+import { expiresMs } from './durations.js'
 import type { ActorName } from './handles.js'
 import { encodePayload } from './payloads.js'
 import { type InvocationRequest, InvocationRequestSchema } from './wire/spawn/actors/protocol_pb.js'
@@ -19,6 +20,8 @@ export interface SendTerms {
   delay?: number
   /** When to make the call, instead of a delay. */
   at?: Date
+  /** Makes the call durable. No attempt starts more than this many seconds after the due time. Not for jobs. */
+  expires?: number
   /** Makes the call durable, and names it for `cancelCall`. It replaces a waiting call with this id. */
   callId?: string
   /** The actor's template; the instance is spawned if necessary. */
@@ -34,15 +37,20 @@ export function invocation(
   actor: ActorName,
   action: string,
   argument: unknown,
-  { keep, delay, at, callId, existing, metadata = {} }: SendTerms,
+  { keep, delay, at, expires, callId, existing, metadata = {} }: SendTerms,
 ): InvocationRequest {
-  const isDurable = keep || callId !== undefined
+  const isDurable = keep || callId !== undefined || expires !== undefined
   return create(InvocationRequestSchema, {
     system: { name: actor.system },
     actor: { id: actor },
     actionName: action,
     payload: anyOf(argument),
-    metadata: { ...metadata, ...(existing && EXISTING), ...(callId !== undefined && { 'crdtmesh.call-id': callId }) },
+    metadata: {
+      ...metadata,
+      ...(existing && EXISTING),
+      ...(callId !== undefined && { 'crdtmesh.call-id': callId }),
+      ...(expires !== undefined && { 'crdtmesh.expires': String(expiresMs(expires)) }),
+    },
     scheduledTo: BigInt(Math.max(scheduledMs(at, delay), isDurable ? 1 : 0)),
     async: true,
   })

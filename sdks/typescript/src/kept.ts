@@ -35,6 +35,8 @@ export interface ScheduleOptions {
   cron: string
   /** The time zone of `cron`; UTC if not set. */
   zone?: string
+  /** No attempt starts more than this many seconds after an occurrence. */
+  expires?: number
   /** The actor's template, if it is an instance. */
   template?: string
 }
@@ -67,9 +69,9 @@ export async function schedule(
   [system, name]: readonly [string, string],
   action: string,
   argument: unknown,
-  { cron, zone = '', template = '' }: ScheduleOptions,
+  { cron, zone = '', expires, template = '' }: ScheduleOptions,
 ): Promise<Date> {
-  const call = invocation({ system, name, parent: template }, action, argument, {})
+  const call = invocation({ system, name, parent: template }, action, argument, expires === undefined ? {} : { expires })
   const request = create(ScheduleRequestSchema, { call, cron, zone })
   const { nextMs, warnings } = await mesh.ask(Actors.method.schedule, request)
   for (const warning of warnings) warn(warning, { type: 'CrdtmeshWarning' })

@@ -15,7 +15,7 @@ import { afterStall } from './blocked.js'
 import { type Call, Calls, decodeResult, encodeArgument } from './calls.js'
 import { Connection } from './connection.js'
 import type { Credentials } from './credentials.js'
-import { milliseconds, TIMER_MS_MAX } from './durations.js'
+import { expiresMs, milliseconds, TIMER_MS_MAX } from './durations.js'
 import { Entries } from './entries.js'
 import { defaultAddress } from './environment.js'
 import { MeshError as Failure, MembersMissing, type MeshError, notApplied, Untrusted } from './errors.js'
@@ -313,12 +313,13 @@ export class Mesh implements Transport {
    * Publishes a message to all subscribers of a topic, such as `shop/orders`.
    *
    * @param options With `keep`, the message is durable: it is on disk when this resolves, and waits for actors and
-   *   named subscriptions that are offline.
+   *   named subscriptions that are offline. `expires` makes it durable too, and no delivery starts more than that many
+   *   seconds later.
    */
   async publish(
     path: string,
     message?: unknown,
-    { keep = false, write = '' }: { keep?: boolean } & StoreOptions = {},
+    { keep = false, expires, write = '' }: { keep?: boolean; expires?: number } & StoreOptions = {},
   ): Promise<void> {
     const [system, topic] = split(path)
     const { value } = anyOf(message)
@@ -329,6 +330,7 @@ export class Mesh implements Transport {
         system,
         topic,
         keep: keep || write !== '',
+        expiresMs: BigInt(expires === undefined ? 0 : expiresMs(expires)),
         write,
         traceparent,
         tracestate,

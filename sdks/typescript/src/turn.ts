@@ -5,6 +5,7 @@ import { identityOf } from './as-given.js'
 import type { AttemptStart } from './call-ids.js'
 import type { Declaration } from './declaration.js'
 import { checkDeletion } from './deletion.js'
+import { expiresMs } from './durations.js'
 import { failureOf, type MeshError } from './errors.js'
 import { type ActorName, fullName } from './handles.js'
 import { putBack } from './ignored-fields.js'
@@ -22,6 +23,8 @@ const EFFECTS_MAX = 1_024
 export interface BroadcastOptions {
   /** Makes the message durable. */
   keep?: boolean
+  /** Makes the message durable. No delivery starts more than this many seconds later. */
+  expires?: number
   /** The reply action: an action of this actor that is called with each subscriber's result. */
   answers?: string
   /** The value of `turn.messageId` in the reply action, such as an order number. */
@@ -65,7 +68,7 @@ export class Turn {
   hosted: Declaration | undefined
   #workflow: Workflow | undefined
   #deletesInstance = false
-  #kept: { keepsBroadcast: boolean; answers: string } | undefined
+  #kept: { keepsBroadcast: boolean; answers: string; expiresMs: bigint } | undefined
   #aborter: AbortController | undefined // created on first use
   #isAborted = false
 
@@ -290,7 +293,7 @@ export class Turn {
   }
 
   /** For the host: the options of a durable broadcast. */
-  get kept(): { keepsBroadcast: boolean; answers: string } | undefined {
+  get kept(): { keepsBroadcast: boolean; answers: string; expiresMs: bigint } | undefined {
     return this.#kept
   }
 
@@ -304,7 +307,7 @@ export class Turn {
   broadcast(
     topic: string,
     message?: unknown,
-    { keep = false, answers = '', messageId = '' }: BroadcastOptions = {},
+    { expires, keep = expires !== undefined, answers = '', messageId = '' }: BroadcastOptions = {},
   ): void {
     if (!topic || this.#workflow?.broadcast) {
       throw new TypeError(
@@ -313,9 +316,9 @@ export class Turn {
     }
     if (answers && !keep) throw new TypeError('answers need keep: true')
     if (messageId && !answers) throw new TypeError('a messageId needs a reply action; set `answers`')
-    this.#kept = keep
-      ? { keepsBroadcast: true, answers: messageId ? `${answers}\x1f${messageId}` : answers }
-      : undefined
+    const limit = BigInt(expires === undefined ? 0 : expiresMs(expires))
+    const reply = messageId ? `${answers}\x1f${messageId}` : answers
+    this.#kept = keep || limit ? { keepsBroadcast: true, answers: reply, expiresMs: limit } : undefined
     this.#asked().broadcast = create(BroadcastSchema, { channelGroup: topic, payload: anyOf(message) })
   }
 

@@ -76,7 +76,7 @@ class Messages:
         """
         system = request.system or self._system
         payload = (request.value.type_url, request.value.value) if request.HasField("value") else (NOOP_URL, b"")
-        broadcast = Broadcast(request.topic, "", *payload, is_kept=request.keep)
+        broadcast = Broadcast(request.topic, "", *payload, is_kept=request.keep, expires_ms=request.expires_ms)
         check_name("topic", request.topic)
         await self._starts.admit_readers_of(request.topic)
         runtime = self._engine.woken()

@@ -4,13 +4,13 @@ from collections.abc import Mapping
 from hashlib import blake2b
 from typing import Final, NamedTuple
 
-from crdtmesh.common.call_metadata import TICK_METADATA
+from crdtmesh.common.call_metadata import EXPIRES_METADATA, TICK_METADATA
 from crdtmesh.common.cron_times import CronInvalid, CronTimes, parse_stored_cron
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.crdts.core import values
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress, state_key
-from crdtmesh.runtime.definition import OPAQUE_TYPE
+from crdtmesh.runtime.definition import OPAQUE_TYPE, ActorDefinition
 from crdtmesh.runtime.durable.schedules.cron_progress import (
     CRON_MARK,
     tick_name,
@@ -76,6 +76,16 @@ class CronSchedule(NamedTuple):
         about = CallDetails(CallKind.SCHEDULE, self.by, notes)
         call = stored_call(self.actor, self.action, self.type_url, self.payload, metadata, self.actor, about)
         return DurableCall(tick_ms, name, values.encode(call))
+
+
+def declared_schedules(definition: ActorDefinition, since_ms: int) -> dict[EntryKey, CronSchedule]:
+    """Returns the schedules that an actor's code declares, by key. Their first occurrences follow `since_ms`."""
+    terms = {(action, times): {EXPIRES_METADATA: str(ms)} for action, times, ms in definition.cron_expiries}
+    schedules = [
+        CronSchedule(definition.address, action, times, metadata=terms.get((action, times), {}), last_ms=since_ms)
+        for action, times in definition.crons
+    ]
+    return {schedule.key: schedule for schedule in schedules}
 
 
 def schedule_from(value: bytes) -> CronSchedule:

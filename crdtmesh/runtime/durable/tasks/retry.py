@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 
 from crdtmesh.common.retry_policy import RETRY_AFTER, RetryPolicy
 from crdtmesh.runtime.errors import TRANSIENT, ErrorCode, Outcome
+from crdtmesh.runtime.kernel.expiring_work import is_expiry
 from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.refusals import is_rights_unreachable, refusal_value
 from crdtmesh.runtime.turns.deduplication.waiting_routes import Wait, is_unreadable, wait_in
@@ -124,7 +125,8 @@ def decide(
     if is_transient(failure):
         delay_ms = defaults.no_host_ms if failure.code is ErrorCode.NO_HOST else TRANSIENT_DELAY_MS
         return Retry(delay_ms * MS_NS, attempts)
-    if failure.code is ErrorCode.INVALID_REQUEST and failure.is_final:  # a route that no attempt can repeat
+    # The second case is a route that no attempt can repeat.
+    if is_expiry(failure) or (failure.code is ErrorCode.INVALID_REQUEST and failure.is_final):
         return None
     policy = declared or defaults.policy
     if failure.outcome is Outcome.UNKNOWN and failure.code in defaults.interruptions:

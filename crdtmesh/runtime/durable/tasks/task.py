@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping
 from hashlib import blake2b
 from typing import Final, NamedTuple, Protocol
 
-from crdtmesh.common.call_metadata import CALL_ID_METADATA
+from crdtmesh.common.call_metadata import CALL_ID_METADATA, EXPIRES_METADATA
 from crdtmesh.common.entry_keys import SCHEDULE_PREFIX
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.common.work_tags import WorkTag
@@ -15,6 +15,7 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.entries.durable_calls import CALLS_MARK
 from crdtmesh.replication.update import Part
 from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.kernel.expiring_work import with_window
 from crdtmesh.runtime.kernel.kernel import Kernel
 from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.state.ancestry import Ancestry, ancestry_in, bare, root
@@ -80,6 +81,13 @@ class ScheduledCall(NamedTuple):
         """The due time that operators see, in Unix milliseconds. For a job without a delay, when it was submitted."""
         asked_ms = self.about.notes.get(ASKED_NOTE)
         return asked_ms if isinstance(asked_ms, int) else self.at_ms
+
+    @property
+    def attempt_metadata(self) -> dict[str, str]:
+        """The metadata with which an attempt begins; see `expiring_work`."""
+        if EXPIRES_METADATA not in self.metadata:
+            return self.metadata
+        return with_window(self.metadata, self.asked_ms, is_forced=bool(self.about.notes.get(FORCED_NOTE)))
 
     @property
     def call_id(self) -> str:

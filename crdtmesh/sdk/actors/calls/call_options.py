@@ -7,7 +7,8 @@ import json
 from collections.abc import Mapping
 from typing import Any, NamedTuple, cast
 
-from crdtmesh.common.call_metadata import EXISTING_METADATA, STATE_VALUE, STORE_METADATA
+from crdtmesh.common.call_metadata import EXISTING_METADATA, EXPIRES_METADATA, STATE_VALUE, STORE_METADATA
+from crdtmesh.common.durations import Duration, expires_ms
 from crdtmesh.common.levels import NODE_METADATA, OPERATION_METADATA, WRITE_LEVEL_METADATA, LevelInvalid, parse_level
 from crdtmesh.common.nested_calls import RESULT_BYTES_MAX
 from crdtmesh.common.repeats import MISSING_RESULT
@@ -50,6 +51,11 @@ def job_error(text: str) -> CallError:
 def with_store_level(metadata: Mapping[str, str] | None, write: str | None) -> Mapping[str, str] | None:
     """Returns the metadata with the level added at which a durable call or job is stored."""
     return metadata if write is None else {**(metadata or {}), STORE_METADATA: checked_level(write)}
+
+
+def with_expiry(metadata: Mapping[str, str] | None, expires: Duration | None) -> Mapping[str, str] | None:
+    """Returns the metadata with `expires` added, or raises `ValueError` if that is out of range."""
+    return metadata if expires is None else {**(metadata or {}), EXPIRES_METADATA: str(expires_ms(expires))}
 
 
 def checked_level(write: str) -> str:

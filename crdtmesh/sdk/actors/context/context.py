@@ -17,7 +17,7 @@ from crdtmesh.common.call_metadata import (
     JOB_METADATA,
     MESSAGE_METADATA,
 )
-from crdtmesh.common.durations import Duration
+from crdtmesh.common.durations import Duration, expires_ms
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.sdk.actors.calls.typed_calls import typed_effect, typed_turn_submit
 from crdtmesh.sdk.actors.context.own_name import Others, OwnName
@@ -303,6 +303,7 @@ class Context(Generic[StateT]):
         at: datetime | None = None,
         delay: Duration | None = None,
         keep: bool = False,
+        expires: Duration | None = None,
         call_id: str = "",
         existing: bool = False,
         operation_id: str = "",
@@ -324,6 +325,8 @@ class Context(Generic[StateT]):
             at: when to make the call, with a time zone; None for immediately. This makes the call durable.
             delay: in seconds, instead of a time.
             keep: makes the call durable without delaying it; the same as `delay=0`.
+            expires: makes the call durable. No attempt starts later than this after the due time; the call then
+                becomes a dead letter.
             call_id: makes the call durable, and names it for `cancel_call`. It replaces a waiting call with this id.
             existing: fail the call instead of spawning the instance. A durable call then becomes a dead letter.
             operation_id: an idempotency key. A stateful actor applies calls with the same id once.
@@ -333,16 +336,16 @@ class Context(Generic[StateT]):
 
         Raises:
             PayloadError: the payload can't be serialized.
-            ValueError: the time or `call_id` is invalid, a name is empty, or the turn has 1,024 effects already.
+            ValueError: the time, `expires` or `call_id` is invalid, a name is empty, or the turn has 1,024 effects.
         """
-        if keep and at is None and delay is None:
+        if (keep or expires is not None) and at is None and delay is None:
             delay = 0
         if metadata and self.metadata:
             metadata = without_identity(metadata, self.metadata)
-        if existing or operation_id:
-            from crdtmesh.sdk.actors.calls.call_options import with_terms
+        if existing or operation_id or expires is not None:
+            from crdtmesh.sdk.actors.calls.call_options import with_expiry, with_terms
 
-            metadata = with_terms(metadata, None, operation_id, existing=existing)
+            metadata = with_expiry(with_terms(metadata, None, operation_id, existing=existing), expires)
         if system in ("", self.system):
             parent = self._template_of(actor, parent)
         if isinstance(actor, OwnName) and not actor:
@@ -416,6 +419,7 @@ class Context(Generic[StateT]):
         *,
         action: str = "",
         keep: bool = False,
+        expires: Duration | None = None,
         answers: str = "",
         message_id: str = "",
     ) -> None:
@@ -431,6 +435,7 @@ class Context(Generic[StateT]):
             payload: as in `effect`.
             action: the action that subscribers run instead of their declared action; empty for no override.
             keep: makes the message durable.
+            expires: makes the message durable. No delivery starts later than this; it then becomes a dead letter.
             answers: an action of this actor that is called with each subscriber's result for a durable message. There,
                 `ctx.caller` is the subscriber, and `ctx.failure` says why the message became a dead letter.
             message_id: the value of `ctx.message_id` in that action, such as the number of an order.
@@ -440,7 +445,10 @@ class Context(Generic[StateT]):
             ValueError: the topic is empty, this turn has a broadcast already, `answers` is given without `keep`, or
                 `message_id` without `answers`.
         """
+        limit_ms = 0 if expires is None else expires_ms(expires)
+        keep = keep or limit_ms > 0
         self._asked().broadcast(topic, payload, action=action, keep=keep, answers=answers, message_id=message_id)
+        self._asked().expires_ms = limit_ms
 
     def pipe(self, actor: str, action: str, result: T, *, parent: str = "") -> T:
         """Passes this action's result to another actor, whose result goes to the caller: `return ctx.pipe(...)`.

@@ -37,15 +37,17 @@ class RequestedEffects:
     Attributes:
         workflow: all of these, as Spawn's `Workflow` message.
         keeps_broadcast: whether the broadcast is durable.
+        expires_ms: the broadcast's `expires`; 0 for none.
         answers: the action that receives subscribers' results, followed by the broadcast's message id if it has one.
         deletes_instance: whether the turn deletes its instance.
     """
 
-    __slots__ = ("answers", "deletes_instance", "keeps_broadcast", "workflow")
+    __slots__ = ("answers", "deletes_instance", "expires_ms", "keeps_broadcast", "workflow")
 
     def __init__(self) -> None:
         self.workflow = protocol_pb2.Workflow()
         self.keeps_broadcast = False
+        self.expires_ms = 0
         self.answers = ""
         self.deletes_instance = False
 
