@@ -14,8 +14,8 @@ type Answer[T any] struct {
 	Err   error
 }
 
-// OnNode runs a call on the host of the named node. It is not allowed for actors with opaque state, which run on only
-// one node.
+// OnNode runs a call on the host of the named node. It selects the instance of a [ActorType.PerNode] actor, also for
+// [Send] and [Turn.Effect]. It is not allowed for other actors with opaque state, which run on only one node.
 func OnNode(name string) CallOption { return WithMetadata("crdtmesh.node", name) }
 
 // Everywhere calls an action on every node that has a host of the actor, and returns the results by node name. The

@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 
 from crdtmesh.sdk import Retry, RetryAfter, System, action, follows, listens, timer
 from crdtmesh.testing.cluster.runs import play
-from tests.kinds.table import FAMILIES, KINDS
+from tests.kinds.table import COLUMNS, FAMILIES, KINDS, PER_NODE
 
 SYSTEM = "shop"
 PERIOD_S = 600
@@ -196,8 +196,8 @@ def release(actor_class, kinds=KINDS, suffix="", **options):
     system.actor("ledger", **FAMILIES["history"])(Called)
     for kind in kinds:
         name = kind.parent or kind.name
-        settings = {**FAMILIES[kind.family], **options, "was": [name] if suffix else []}
-        system.actor(name + suffix, unnamed=kind.is_instance, **settings)(actor_class)
+        settings = {**COLUMNS[kind.family], **options, "was": [name] if suffix else []}
+        system.actor(name + suffix, unnamed=kind.is_instance and kind != PER_NODE, **settings)(actor_class)
     return system
 
 

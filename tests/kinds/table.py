@@ -18,7 +18,10 @@ FAMILIES: Final[Mapping[str, Mapping[str, Any]]] = {
     "stateless": {},
     "concurrent": {"concurrent": True},
 }
-"""The options of `System.actor` for each column."""
+"""The options of `System.actor` for each column whose actors can move between nodes."""
+
+COLUMNS: Final[Mapping[str, Mapping[str, Any]]] = {**FAMILIES, "per-node": {"state": dict, "per_node": True}}
+"""The options for all columns."""
 
 _AT_MAJORITY: Final = ("single-writer", "history")
 
@@ -32,6 +35,8 @@ class Kind(NamedTuple):
     @property
     def name(self) -> str:
         """The name of the actor that the tests declare for this kind."""
+        if self == PER_NODE:
+            return "n1"
         return f"{self.family}-instance" if self.is_instance else self.family
 
     @property
@@ -42,10 +47,13 @@ class Kind(NamedTuple):
     @property
     def state(self) -> type | None:
         """The class of its state."""
-        return FAMILIES[self.family].get("state")
+        return COLUMNS[self.family].get("state")
 
 
 KINDS: Final = [Kind(family, is_instance) for family in FAMILIES for is_instance in (False, True)]
+
+PER_NODE: Final = Kind("per-node", is_instance=True)
+"""The first node's instance of a per-node actor. It is not in `KINDS`, because it neither moves nor can be deleted."""
 
 
 class Feature(Enum):
@@ -90,15 +98,21 @@ class Refusal(NamedTuple):
 
 
 REFUSALS: Final = {
+    Feature.SCHEDULE: Refusal(
+        applies_to=lambda kind: kind == PER_NODE,
+        needs="An actor that is not per-node",
+        error="`InvalidRequest`",
+        pattern="InvalidRequest: .*per-node",
+    ),
     Feature.JOB: Refusal(
         applies_to=lambda kind: kind.state is not None,
-        needs="An actor without state",
+        needs="An actor without state that is not per-node",
         error="`InvalidRequest`",
         pattern="InvalidRequest: .*job",
     ),
     Feature.CHOSEN_NODE: Refusal(
-        applies_to=lambda kind: kind.state is dict,
-        needs="CRDT state or no state",
+        applies_to=lambda kind: kind.state is dict and kind != PER_NODE,
+        needs="CRDT state, no state, or a per-node actor",
         error="`InvalidRequest`",
         pattern="InvalidRequest: .*node",
     ),
@@ -109,8 +123,8 @@ REFUSALS: Final = {
         pattern="HandlerError: .*cannot delete itself",
     ),
     Feature.TTL: Refusal(
-        applies_to=lambda kind: not kind.is_instance or kind.state is None or kind.family == "history",
-        needs="An instance with a state other than a `BoundedCounter`, without a history",
+        applies_to=lambda kind: not kind.is_instance or kind.state is None or kind.family in ("history", "per-node"),
+        needs="An instance of a template with a state other than a `BoundedCounter`, without a history",
         error="`DefinitionError`",
         pattern="DefinitionError: ttl",
     ),

@@ -24,8 +24,9 @@ from tests.kinds.actors import (
     simulate,
     triggered,
 )
-from tests.kinds.table import KINDS, REFUSALS, Feature, works
+from tests.kinds.table import KINDS, PER_NODE, REFUSALS, Feature, works
 
+ALL_KINDS = [*KINDS, PER_NODE]
 TTL_S = 2.5 * PERIOD_S
 
 DECLARATIONS = {
@@ -163,7 +164,10 @@ async def answers(actor):
 @checks(Feature.CHOSEN_NODE)
 async def chosen_node(actor):
     for member in await actor.client.members():
-        assert member.name == await actor.invoke("note", "at a node", node=member.name)
+        name = actor.kind.parent if actor.kind == PER_NODE else actor.kind.name
+        parent = "" if actor.kind == PER_NODE else actor.kind.parent
+        ran_at = await actor.client.invoke(SYSTEM, name, "note", "at a node", parent=parent, node=member.name)
+        assert member.name == ran_at
 
 
 async def expect_ended(actor):
@@ -253,7 +257,7 @@ def outcomes(declared, nodes):
     """Returns the outcome of each cell of one of `DECLARATIONS`, or with None, of all other features."""
     features = [declared] if declared else [each for each in Feature if each not in DECLARATIONS]
     options = {"actor_class": triggered(), **DECLARATIONS.get(declared, {})}
-    kinds = [kind for kind in KINDS if not DECLARATIONS.get(declared) or works(declared, kind)]
+    kinds = [kind for kind in ALL_KINDS if not DECLARATIONS.get(declared) or works(declared, kind)]
     found = {}
 
     async def declare(cluster, kind):
@@ -267,7 +271,7 @@ def outcomes(declared, nodes):
         await client.invoke(SYSTEM, "ledger", "add")
         await cluster.advance(1)
         cells = {(each, kind): CHECKS[each](Subject(client, kind)) for each in features for kind in kinds}
-        cells |= {(declared, kind): declare(cluster, kind) for kind in KINDS if kind not in kinds}
+        cells |= {(declared, kind): declare(cluster, kind) for kind in ALL_KINDS if kind not in kinds}
         found.update(zip(cells, await asyncio.gather(*map(outcome_of, cells.values())), strict=True))
         assert [] == await cluster.dead_letters()
 
@@ -290,7 +294,7 @@ def test_each_kind_has_a_feature_or_gets_its_documented_refusal(declared, nodes)
 def test_init_runs_first_whichever_feature_activates_an_actor():
     async def scenario(cluster):
         client = cluster.client()
-        actors = [Subject(client, kind) for kind in KINDS]
+        actors = [Subject(client, kind) for kind in ALL_KINDS]
         await asyncio.gather(*(actor.invoke("add") for actor in actors))
         for feature in (
             Feature.CALL,

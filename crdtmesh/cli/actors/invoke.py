@@ -41,7 +41,7 @@ if TYPE_CHECKING:
     metavar="ID",
     help="Idempotency key: a retry with the same ID prints the first result (null if over 8 KiB).",
 )
-@click.option("--node", default="", metavar="NAME", help="Run the call on this node. Default: any node.")
+@click.option("--node", default="", metavar="NAME", help="Run the call on this node, as a per-node actor requires.")
 @click.option("--everywhere", is_flag=True, help="Run the call on every node that hosts the actor.")
 @click.option("--write", metavar="LEVEL", help="Consistency level: local, to(n), majority or all.")
 @client_command
@@ -97,9 +97,9 @@ async def command(  # noqa: PLR0913 - one for each option
         return
     is_durable = bool(call_id or expires) or at is not None or delay is not None
     if is_async or is_durable:
-        if write is not None or operation_id or node:
+        if write is not None or operation_id:
             words = "need a call that waits for its result; leave out --async, --at, --delay, --expires and --call-id"
-            raise ConfigError(f"--write, --operation-id and --node {words}")
+            raise ConfigError(f"--write and --operation-id {words}")
         await _send(
             client,
             (system, name, parent),
@@ -108,6 +108,7 @@ async def command(  # noqa: PLR0913 - one for each option
             at=at,
             delay=delay,
             expires=expires,
+            node=node,
             call_id=call_id,
             existing=existing,
         )

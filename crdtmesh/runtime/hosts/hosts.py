@@ -19,13 +19,15 @@ from crdtmesh.runtime.errors import RegistrationRefused
 from crdtmesh.runtime.hosts.hung_handlers import HungHandlers
 from crdtmesh.runtime.hosts.silent_hosts import SilentHosts
 from crdtmesh.runtime.messages import ActorOffer, HostId
+from crdtmesh.runtime.placement.per_node import PerNodeActors
 from crdtmesh.runtime.records.records import Host
 
 
 class Hosts:
     """The hosts that are connected to this node, and the actor definitions that they have registered."""
 
-    def __init__(self, definitions_max: int, window_max: int) -> None:
+    def __init__(self, definitions_max: int, window_max: int, per_node: PerNodeActors) -> None:
+        self.per_node = per_node
         self._window_max = window_max
         self._by_id: dict[HostId, Host] = {}
         self._definitions: dict[ActorAddress, ActorDefinition] = {}
@@ -178,8 +180,8 @@ class Hosts:
         return any(definition.is_timed for definition in self._definitions.values())
 
     def has_host(self, address: ActorAddress) -> bool:
-        """Returns True if a local host declares the actor."""
-        return declared_as(address) in self._hosts_of
+        """Returns True if a local host declares the actor, unless it is another node's instance of a per-node actor."""
+        return declared_as(address) in self._hosts_of and not self.per_node.is_foreign(address)
 
     def choose(self, address: ActorAddress) -> Host | None:
         """Chooses the host for a new activation: the least loaded of the `preferred` hosts.
@@ -208,6 +210,8 @@ class Hosts:
 
         The host that registered last comes last.
         """
+        if self.per_node.is_foreign(address):
+            return []
         address = declared_as(address)
         hosts = self._hosts_of.get(address, [])
         return [host for host in hosts if host.definitions[address] == hosts[-1].definitions[address]]
@@ -240,6 +244,7 @@ class Hosts:
                 kind=definition.kind,
                 state=definition.state,
                 is_available=definition.is_available,
+                is_per_node=definition.is_per_node,
                 channels=definition.channels,
                 retries=definition.retries,
                 job_hosts=sum(not host.is_finishing for host in self.with_latest_definition(address)),

@@ -12,6 +12,7 @@ from typing import Final
 from crdtmesh.runtime.address import ActorAddress, declared_as
 from crdtmesh.runtime.definition import Channel, Kind
 from crdtmesh.runtime.messages import ActorOffer, Offers
+from crdtmesh.runtime.placement.per_node import PerNodeActors
 
 # The most known names that are searched for a "did you mean" suggestion. A comparison costs about 5 µs, so a search
 # costs at most 2.5 ms.
@@ -27,7 +28,8 @@ class RemoteOffers:
         with_levels: the offers in those announcements that declare a write level.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, per_node: PerNodeActors) -> None:
+        self._per_node = per_node
         self._nodes: dict[ActorAddress, tuple[str, ...]] = {}
         self._offers: dict[ActorAddress, ActorOffer] = {}
         self.templates: set[ActorAddress] = set()
@@ -58,7 +60,9 @@ class RemoteOffers:
             replaceable.update(offer.address for node in self._live - avoided for offer in offers[node])
         for node in sorted(offers):
             for offer in offers[node]:
-                if node in avoided and offer.address in replaceable:
+                if offer.is_per_node:
+                    self._per_node.templates.add(offer.address)
+                elif node in avoided and offer.address in replaceable:
                     self._displaced.setdefault(offer.address, {})[node] = offer
                     continue
                 nodes.setdefault(offer.address, []).append(node)
@@ -103,11 +107,16 @@ class RemoteOffers:
 
     def nodes(self, address: ActorAddress) -> tuple[str, ...]:
         """Returns the sorted names of the other live nodes that host an actor or, for an instance, its template."""
+        if self._per_node.is_instance(address):
+            return tuple(self.by_node(address))
         return self._nodes.get(declared_as(address), ())
 
     def by_node(self, address: ActorAddress) -> Mapping[str, ActorOffer]:
         """Returns how each other live node that hosts an actor describes it, by node name."""
-        return self._by_actor.get(declared_as(address), {})
+        offers = self._by_actor.get(declared_as(address), {})
+        if self._per_node.is_instance(address):
+            return {address.name: offers[address.name]} if address.name in offers else {}
+        return offers
 
     def consumers(self, actor: ActorAddress, action: str) -> list[tuple[str, int]]:
         """Returns (node, host) for each remote host that takes a share of the messages for a subscriber's action."""
@@ -130,8 +139,10 @@ class RemoteOffers:
     def offer(self, address: ActorAddress) -> ActorOffer | None:
         """Returns an actor as another node describes it; None if no other node hosts it.
 
-        If several nodes host it, the node whose name sorts first is used.
+        If several nodes host it, the node whose name sorts first is used, or the node of a per-node instance.
         """
+        if self._per_node.is_instance(address) and (own := self.by_node(address)):
+            return own[address.name]
         return self._offers.get(declared_as(address))
 
     def offer_with_retries(self, address: ActorAddress) -> ActorOffer | None:

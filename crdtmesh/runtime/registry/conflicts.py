@@ -1,9 +1,9 @@
 """Detects hosts that declare the same actor in incompatible ways.
 
 Actions, timers, topics and timeouts may differ between hosts, as they do during a deployment, and the latest
-registration wins. The hosts must agree on whether the actor is a template, and on the kind and CRDT type of its state.
-The first host, on any node, keeps the actor, and conflicting hosts are refused until it leaves. During a partition both
-hosts may be accepted; that is detected when the partition heals. In both cases, both sides are notified.
+registration wins. The hosts must agree on whether the actor is a template or per-node, and on the kind and CRDT type of
+its state. The first host, on any node, keeps the actor, and conflicting hosts are refused until it leaves. During a
+partition both hosts may be accepted; that is detected when the partition heals. In both cases, both sides are notified.
 """
 
 from collections.abc import Iterable, Mapping
@@ -76,14 +76,20 @@ class Conflicts:
         return new
 
 
-def meaning(definition: ActorDefinition) -> tuple[bool, StateKind, str]:
+def meaning(definition: ActorDefinition) -> tuple[str, StateKind, str]:
     """Returns the parts of a definition that must be equal on all hosts of an actor."""
-    return definition.is_template, definition.state, definition.type_name or ""
+    return _kind(definition), definition.state, definition.type_name or ""
 
 
-def _meaning_of_offer(offer: ActorOffer) -> tuple[bool, StateKind, str]:
+def _meaning_of_offer(offer: ActorOffer) -> tuple[str, StateKind, str]:
     type_name = offer.state_type.removeprefix(STATE_TYPE_PREFIX) if offer.state is StateKind.MERGED else ""
-    return offer.kind is Kind.UNNAMED, offer.state, type_name
+    return _kind(offer), offer.state, type_name
+
+
+def _kind(actor: ActorDefinition | ActorOffer) -> str:
+    if actor.is_per_node:
+        return "a per-node actor"
+    return "a template" if actor.kind is Kind.UNNAMED else "a named actor"
 
 
 def _conflict_message(definition: ActorDefinition, known: str, where: str) -> str:
@@ -101,8 +107,7 @@ def _described_offer(offer: ActorOffer) -> str:
     return _description(_meaning_of_offer(offer))
 
 
-def _description(meant: tuple[bool, StateKind, str]) -> str:
-    is_template, state, type_name = meant
-    kind = "a template" if is_template else "a named actor"
+def _description(meant: tuple[str, StateKind, str]) -> str:
+    kind, state, type_name = meant
     of_state = {StateKind.NONE: "without state", StateKind.OPAQUE: "with an opaque state"}
     return f"{kind} {of_state.get(state, f'with the state {type_name}')}"

@@ -30,6 +30,8 @@ class UndeclaredActors:
 
     def is_unknown(self, actor: ActorAddress) -> bool:
         """Whether no node knows an actor so far."""
+        if self._kernel.per_node.includes(actor):  # its node may stay away for any time
+            return False
         instances, absent = self._instances, self._instances.remote_offers.ever_offered
         names = {declared_as(actor), actor._replace(name=instances.template_of(actor))}
         return not any(instances.kind(name) is not None or absent(name) for name in names)

@@ -207,7 +207,7 @@ class StandingView:
 
     def holds_timers(self, definition: ActorDefinition) -> bool:
         """Whether an instance may have been deleted unseen, or a timer may overwrite a state that has not arrived."""
-        if definition.address.parent and not self.permits(Basis.DIRECTORY):
+        if definition.address.parent and not definition.is_per_node and not self.permits(Basis.DIRECTORY):
             return True
         if definition.address.parent and definition.asks_majority and not self._lease.is_current:
             # Offline, the call would wait for its load, and so run before the catch-up.

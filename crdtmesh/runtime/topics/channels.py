@@ -173,9 +173,11 @@ class Channels:
         successors = {each: self._successors(each, topic.name) for each in set(declared)}
         found: list[Group] = []
         for group, template in zip(groups, declared, strict=True):
-            if template in dropped:
+            # Each node has its own version of a per-node actor, so the live hosts do not speak for an absent one.
+            is_per_node = self._instances.per_node.includes(template.actor)
+            if template in dropped and not is_per_node:
                 continue
-            actions = successors[template]
+            actions = [] if is_per_node else successors[template]
             if actions and self.current_action(Group(group.actor, template.action)) not in actions:
                 found += [Group(group.actor, action) for action in actions]
             else:  # a renamed action keeps its backlog, and so its order
@@ -238,7 +240,7 @@ class Channels:
         """Returns the action that now gets a consumer group's messages: `group.action`, or its new name if renamed."""
         actor, action = group
         named = declared_as(actor)
-        offer = self._instances.described(named)
+        offer = self._instances.described(actor if self._instances.per_node.includes(named) else named)
         if offer is None or action in offer.actions:
             return action
         known = (*self.durable.of_actor(actor), *self._of_instances.of_actor(actor), *self._former.of_actor(named))
@@ -383,7 +385,16 @@ class Channels:
         for definition in definitions:
             if not definition.is_template and (definition.channels or self.durable.of_actor(definition.address)):
                 self._unsettled[definition.address] = True
+            elif definition.is_per_node:
+                self._subscribe_own(definition)
         self.offers_changed()
+
+    def _subscribe_own(self, definition: ActorDefinition) -> None:
+        """Makes the subscriptions of this node's instance of a per-node actor equal to the declared ones."""
+        own = self._instances.per_node.own(definition.address)
+        with suppress(ReplicationError):
+            for topic in sorted(self.instance_topics(own).union(each.topic for each in definition.channels)):
+                self._replace(self._of_instances, own, definition.channels, topic)
 
     def offers_changed(self) -> None:
         """Updates the stored subscriptions of the actors whose local definition may differ from them.

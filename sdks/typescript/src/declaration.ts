@@ -15,6 +15,12 @@ export interface ActorOptions {
   /** Makes it a template, whose instances have names and states of their own. */
   template?: boolean
   /**
+   * Gives each node that hosts the actor one instance, which never moves. Its timers, schedules and durable calls need
+   * no majority. Callers select it with `node`. An opaque state is written at the level `local`. The node refuses `ttl`,
+   * `concurrent`, `limits` and `rates`.
+   */
+  perNode?: boolean
+  /**
    * Lets the calls of a `Stateless` actor overlap. This host runs up to this many at once, for all actions and
    * instances together; `true` means 256, and the maximum is 4,096. A call runs at the node that received it, if that
    * node has a host. Actions in `inOrder` still take one call at a time.

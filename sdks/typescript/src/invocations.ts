@@ -26,6 +26,8 @@ export interface SendTerms {
   callId?: string
   /** The actor's template; the instance is spawned if necessary. */
   template?: string
+  /** The node whose instance of a per-node actor is called. A per-node actor may omit its own node. */
+  node?: string
   /** Fails the call instead of spawning the instance. A durable call then becomes a dead letter. */
   existing?: boolean
   /** Passed on to the handler. */
@@ -37,7 +39,7 @@ export function invocation(
   actor: ActorName,
   action: string,
   argument: unknown,
-  { keep, delay, at, expires, callId, existing, metadata = {} }: SendTerms,
+  { keep, delay, at, expires, callId, node, existing, metadata = {} }: SendTerms,
 ): InvocationRequest {
   const isDurable = keep || callId !== undefined || expires !== undefined
   return create(InvocationRequestSchema, {
@@ -48,6 +50,7 @@ export function invocation(
     metadata: {
       ...metadata,
       ...(existing && EXISTING),
+      ...(node && { 'crdtmesh.node': node }),
       ...(callId !== undefined && { 'crdtmesh.call-id': callId }),
       ...(expires !== undefined && { 'crdtmesh.expires': String(expiresMs(expires)) }),
     },

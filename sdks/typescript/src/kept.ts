@@ -71,7 +71,12 @@ export async function schedule(
   argument: unknown,
   { cron, zone = '', expires, template = '' }: ScheduleOptions,
 ): Promise<Date> {
-  const call = invocation({ system, name, parent: template }, action, argument, expires === undefined ? {} : { expires })
+  const call = invocation(
+    { system, name, parent: template },
+    action,
+    argument,
+    expires === undefined ? {} : { expires },
+  )
   const request = create(ScheduleRequestSchema, { call, cron, zone })
   const { nextMs, warnings } = await mesh.ask(Actors.method.schedule, request)
   for (const warning of warnings) warn(warning, { type: 'CrdtmeshWarning' })

@@ -11,6 +11,7 @@ from typing import Any, Final
 import grpc
 
 from crdtmesh.common.call_metadata import VIA_METADATA, excess_of
+from crdtmesh.common.levels import NODE_METADATA
 from crdtmesh.edge.access import LOCAL, Access, current
 from crdtmesh.edge.adapters.json_arguments import ContractTypes
 from crdtmesh.edge.grpc_api.calls.context import Context
@@ -181,13 +182,14 @@ class CallStream:
         runtime = self._engine.runtime
         template_of = runtime.instances.template_of
         for call in calls:
-            extra = call[6]
+            target, extra = call[1], call[6]
             if extra is not None:
+                target = runtime.instances.at_node(target, extra.metadata.get(NODE_METADATA, ""))
                 extra = extra._replace(caller=self._access.spoken_for(extra.caller))
                 if extra.scheduled_ms:
                     extra = extra._replace(forbids=self._access.forbidder(template_of))
-            refusal = self._access.check_call(call[1], call[2], None if extra is None else extra.caller, template_of)
-            refusal = refusal or caller_refusal(runtime, self._access, call[1], call[2], extra)
+            refusal = self._access.check_call(target, call[2], None if extra is None else extra.caller, template_of)
+            refusal = refusal or caller_refusal(runtime, self._access, target, call[2], extra)
             if refusal is None:
                 yield (*call[:6], with_site(extra))
             else:

@@ -12,6 +12,8 @@ members change. The register changes in three ways:
 An actor whose opaque state is written under ballots needs no register: its activation's ballot fences other nodes, and
 the state remembers which tasks it has applied (`turns.deduplication.task_pins`).
 
+An instance of a per-node actor needs none either: it has a queue of its own, which only its node ever runs.
+
 The calls for a remote system form one queue, which the nodes with a connection to that system can own.
 
 Without a majority nobody can write a register. A node then runs the tasks that were submitted at it, or all tasks if it
@@ -99,12 +101,14 @@ class Queue(NamedTuple):
         hashed: the address whose rendezvous hash proposes the owner.
         needs_majority: the target's state is written under ballots. The node that has activated the target then runs
             the queue, so no owner is recorded.
+        is_per_node: the target is the instance of a per-node actor.
     """
 
     name: str
     actor: ActorAddress
     hashed: ActorAddress
     needs_majority: bool
+    is_per_node: bool = False
 
 
 class _Record(NamedTuple):
@@ -182,6 +186,8 @@ class Ownership:
             return _recorded_queue(ActorAddress(system, ""))
         is_pool = self._instances.is_pool(actor)
         actor = ActorAddress(system, name) if is_pool else self._instances.resolve(actor)
+        if self._kernel.per_node.is_instance(actor):
+            return Queue("\x1e".join(actor), actor, actor, needs_majority=False, is_per_node=True)
         if self._needs_majority(actor):
             return Queue("\x1e".join(actor), actor, actor, True)
         return _recorded_queue(actor)
@@ -192,6 +198,8 @@ class Ownership:
         Args:
             is_busy: this node has tasks of the queue in flight, or completions that are not written yet.
         """
+        if queue.is_per_node:
+            return self._permit_per_node(queue)
         state = self._kernel.lease.state
         if state is LeaseState.WAITING:
             return Permit.NONE
@@ -207,6 +215,11 @@ class Ownership:
         if queue.needs_majority:
             return Permit.ALL if self._proposed(queue.actor, queue.actor) == self._node else Permit.NONE
         return Permit.ALL if queue.name not in self._writing and self._holds(queue, is_busy=is_busy) else Permit.NONE
+
+    def _permit_per_node(self, queue: Queue) -> Permit:
+        if not (self._hosts.has_host(queue.actor) and self._kernel.may_run_per_node_work()):
+            return Permit.NONE
+        return Permit.OWN if self._kernel.is_restored else Permit.ALL
 
     def is_held(self, name: str) -> bool:
         """Whether this node has acquired a task queue, and the queue's recorded owner is unchanged since."""
@@ -248,7 +261,7 @@ class Ownership:
         The record is replicated. When the partition heals, the queue's owner waits until `stand_down` removes the
         record.
         """
-        if not self._kernel.lease.is_current:
+        if not (queue.is_per_node or self._kernel.lease.is_current):
             self._change_stand_in("add", queue.name, is_listed=False)
 
     def stand_down(self, name: str) -> None:

@@ -209,9 +209,13 @@ class Timers:
         A node that has just started must first fetch its peers' writes, because another node may have run the timer
         meanwhile.
         """
-        if not self._kernel.lease.may_run_own_work:
-            return _LEASE_RECHECK_MS
-        if self._has_peers() and self._kernel.now_ns < self._kernel.lease.since_ns + _ANNOUNCEMENT_WAIT_MS * MS_NS:
+        kernel = self._kernel
+        if kernel.per_node.is_instance(actor):
+            must_wait = not kernel.may_run_per_node_work()
+        else:
+            is_recent = kernel.now_ns < kernel.lease.since_ns + _ANNOUNCEMENT_WAIT_MS * MS_NS
+            must_wait = not kernel.lease.may_run_own_work or (self._has_peers() and is_recent)
+        if must_wait:
             return _LEASE_RECHECK_MS
         elapsed_ms = self._kernel.agreed_ms - self._starts(actor).get(action, 0)
         is_early = 0 <= elapsed_ms < period_ms - period_ms // 10  # the tolerance covers clocks that drift

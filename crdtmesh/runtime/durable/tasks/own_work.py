@@ -26,7 +26,7 @@ def is_own(kernel: Kernel, key: EntryKey, dot: Dot, state_key: str) -> bool:
     replica = kernel.replica
     writer = replica.writer_of(key, dot)
     # A restored disk has taken back what its node has acknowledged since the backup, so its tasks may have ended.
-    is_restored = kernel.new_disk_runs and not kernel.lease.has_had_majority and not kernel.lease.is_survivor
+    is_restored = kernel.is_restored
     if writer != replica.replica_id and writer not in (kernel.new_disk_runs if is_restored else kernel.earlier_runs):
         return False
     state = replica.written(EntryKey(key.system, state_key, OPAQUE_TYPE)) if state_key else None

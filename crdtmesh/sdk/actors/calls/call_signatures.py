@@ -42,6 +42,7 @@ class OneWayOptions(TargetOptions, _CallOptions, total=False):
     call_id: str
     operation_id: str
     existing: bool
+    node: str
     expires: Duration | None
 
 

@@ -300,6 +300,7 @@ class Context(Generic[StateT]):
         payload: Any = None,
         *,
         parent: str = "",
+        node: str = "",
         at: datetime | None = None,
         delay: Duration | None = None,
         keep: bool = False,
@@ -322,6 +323,7 @@ class Context(Generic[StateT]):
             action: the action to call.
             payload: a plain value, a dataclass or a protobuf message; None is no argument.
             parent: the template of the target actor; the actor is spawned from this template if it does not exist.
+            node: the node whose instance of a per-node actor is called. A per-node actor may omit its own node.
             at: when to make the call, with a time zone; None for immediately. This makes the call durable.
             delay: in seconds, instead of a time.
             keep: makes the call durable without delaying it; the same as `delay=0`.
@@ -342,10 +344,10 @@ class Context(Generic[StateT]):
             delay = 0
         if metadata and self.metadata:
             metadata = without_identity(metadata, self.metadata)
-        if existing or operation_id or expires is not None:
+        if existing or operation_id or node or expires is not None:
             from crdtmesh.sdk.actors.calls.call_options import with_expiry, with_terms
 
-            metadata = with_expiry(with_terms(metadata, None, operation_id, existing=existing), expires)
+            metadata = with_expiry(with_terms(metadata, None, operation_id, node, existing=existing), expires)
         if system in ("", self.system):
             parent = self._template_of(actor, parent)
         if isinstance(actor, OwnName) and not actor:
