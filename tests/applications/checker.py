@@ -9,12 +9,15 @@ from typing import NamedTuple
 
 from tests.applications import causes
 from tests.applications.facts import Facts, facts_of
+from tests.applications.handlers import DELAY_S
 from tests.applications.history import History, Reading, Unit
 from tests.applications.order import overtakings
 from tests.applications.program import (
     MESSAGES,
     NESTED,
     ONE_WAY,
+    OWN_NODE,
+    PER_NODE,
     REQUESTS,
     STATELESS,
     TASKS,
@@ -30,6 +33,10 @@ _ATTEMPTS_PER_DISRUPTION = 2
 _CRASHES_MAX = 3
 # A read of a single-writer actor may lag by this much.
 _READ_LAG_S = 0.2
+# A due task starts within this time, and a turn reaches its handler within it.
+_START_S = 2
+# A stored task reaches the other nodes within this time.
+_SPREAD_S = 0.5
 
 
 class Violation(NamedTuple):
@@ -130,6 +137,8 @@ def dies_by_its_policy(facts: Facts) -> Iterator[str]:
     if (reason := facts.history.dead_letters.get(facts.unit)) is None:
         return
     call = facts.call
+    if call.expires_s and "expired" in reason:
+        return
     ends = [run.end for each in facts.chain for run in each.runs]
     is_message = call.by in MESSAGES
     if "refused" in ends and (call.policy or not is_message):
@@ -231,6 +240,46 @@ def read_runs_again(facts: Facts) -> Iterator[str]:
                     yield f"gave {attempt.caller} the answer from before the write of {step.action}"
 
 
+def _due_s(facts: Facts) -> float:
+    """Returns the latest time at which a client's task can have come due."""
+    return facts.attempts[-1].ended_s + (DELAY_S if facts.call.by == "delayed" else 0)
+
+
+def expired_work_does_not_start(facts: Facts) -> Iterator[str]:
+    """guides/durable-calls.md, "Work that expires". A frozen node may have checked the time before it froze."""
+    is_frozen = any(each.kind == "freeze node" for each in facts.history.disruptions)
+    if facts.call.expires_s and facts.attempts and facts.unit not in facts.history.forced and not is_frozen:
+        for run in facts.runs:
+            if run.started_s > _due_s(facts) + facts.call.expires_s + _START_S:
+                yield f"started {run.name} at {run.started_s:.3f} s, after its expiry"
+
+
+def per_node_work_stays(facts: Facts) -> Iterator[str]:
+    """guides/per-node-actors.md, "Guarantees": there is no failover."""
+    if facts.actor.kind == PER_NODE:
+        yield from (f"ran at {run.node}" for run in facts.runs if run.node != OWN_NODE)
+
+
+def per_node_work_needs_no_majority(facts: Facts) -> Iterator[str]:
+    """guides/per-node-actors.md, "Guarantees": work that has reached the node runs in a partition."""
+    application, history = facts.application, facts.history
+    if facts.actor.kind != PER_NODE or facts.parent or not (facts.is_task and facts.is_accepted):
+        return
+    work = next(each for each in application.works if each.call == facts.call)
+    is_paused = any(each.kind == "pause" and each.target == facts.actor.name for each in application.operations)
+    is_stopped = any(each.kind != "partition" for each in history.disruptions)
+    is_slow = any(each.target == facts.actor.name for each in history.waits)
+    is_late = not facts.runs or facts.runs[0].started_s > _due_s(facts) + _START_S
+    if is_late and not (is_paused or is_stopped or is_slow) and _has_arrived(facts, work.node):
+        yield f"did not start by {_due_s(facts) + _START_S:.3f} s"
+
+
+def _has_arrived(facts: Facts, sender: str) -> bool:
+    """Whether a client's task was stored at `OWN_NODE`, or had the time to get there before any disruption."""
+    sent_s = facts.attempts[-1].ended_s
+    return sender == OWN_NODE or all(each.started_s > sent_s + _SPREAD_S for each in facts.history.disruptions)
+
+
 RULES = (
     error_has_a_cause,
     id_is_stable,
@@ -249,6 +298,9 @@ RULES = (
     one_way_call_arrives,
     deleted_state_is_unseen,
     read_runs_again,
+    expired_work_does_not_start,
+    per_node_work_stays,
+    per_node_work_needs_no_majority,
 )
 
 

@@ -8,6 +8,7 @@ from tests.applications.history import Attempt, History, Run, Unit
 from tests.applications.program import (
     CRDTS,
     NESTED,
+    PER_NODE,
     REQUESTS,
     ROUTES,
     SINGLE_WRITERS,
@@ -98,7 +99,8 @@ class Facts:
     @property
     def is_lossy(self) -> bool:
         """guides/actors.md, "Trading consistency for availability": an acknowledged turn may be lost."""
-        return self.actor.kind in ("local", "available") and (self.application.nodes > 1 or self.history.disruptions)
+        is_weak = self.actor.kind in ("local", "available", PER_NODE)
+        return is_weak and (self.application.nodes > 1 or self.history.disruptions)
 
     # --- how often it may be applied
 

@@ -13,6 +13,7 @@ from tests.applications.program import (
     NAMINGS,
     NESTED,
     ORIGINS,
+    PER_NODE,
     ROUTES,
     SENDINGS,
     Actor,
@@ -43,6 +44,7 @@ FEATURES = frozenset(
         *SENDINGS,
         *NAMINGS,
         "long partition",
+        *[PER_NODE, "expires"],
     }
 )
 
@@ -80,7 +82,7 @@ def _features_of(call: Call, actor: Actor) -> set[str]:
     features = {call.by, call.naming, actor.kind, f"catch: {call.catch}"}
     features |= _named({"instance": actor.is_template, "ttl": actor.ttl_s, "remote": actor.is_remote})
     features |= _named({"policy": call.policy, "repeat_calls": call.repeats_calls, "timeout": call.timeout_s})
-    features |= _named({"equal calls": call.times > 1})
+    features |= _named({"equal calls": call.times > 1, "expires": call.expires_s})
     for step in call.steps:
         match step:
             case Fail(how=name) | Fault(kind=name):

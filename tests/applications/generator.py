@@ -10,6 +10,7 @@ import random
 from collections.abc import Collection
 from dataclasses import replace
 
+from tests.applications.offline import with_offline_work
 from tests.applications.program import (
     CRDTS,
     EFFECTS,
@@ -65,7 +66,7 @@ def draw(seed: int, without: Collection[str] = ()) -> Application:
     if "faults" not in without and rng.random() < 0.15:
         return _with_absence(_Generator(seed, {*without, "faults"}).application(), rng)
     application = _Generator(seed, without).application()
-    return application if "faults" in without else with_repeated_requests(application, seed)
+    return application if "faults" in without else with_offline_work(with_repeated_requests(application, seed), seed)
 
 
 def _with_absence(application: Application, rng: random.Random) -> Application:

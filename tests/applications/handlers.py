@@ -30,6 +30,8 @@ from tests.applications.history import Attempt, History, Run, Unit
 from tests.applications.program import (
     MESSAGES,
     NESTED,
+    OWN_NODE,
+    PER_NODE,
     STATELESS,
     Actor,
     Application,
@@ -62,6 +64,7 @@ _OPTIONS: dict[str, dict[str, Any]] = {
     "projection": {"state": dict},
     "local": {"state": dict, "write": "local"},
     "available": {"state": dict, "placement": "available"},
+    PER_NODE: {"state": dict, "per_node": True},
 }
 
 
@@ -90,6 +93,8 @@ class Stage(Protocol):
 
 def address(actor: Actor) -> tuple[str, str]:
     """Returns the name and the template by which an actor is called."""
+    if actor.kind == PER_NODE:
+        return OWN_NODE, actor.name
     return (f"{actor.name}-instance", actor.name) if actor.is_template else (actor.name, "")
 
 

@@ -7,7 +7,10 @@ from unittest import mock
 
 from crdtmesh.runtime import wiring
 from crdtmesh.runtime.durable.calls.scheduled_calls import ScheduledCalls
+from crdtmesh.runtime.durable.delivery import dispatcher
+from crdtmesh.runtime.kernel.kernel import Kernel
 from crdtmesh.runtime.standing.view import StandingView
+from crdtmesh.runtime.turns import dispatch
 from crdtmesh.runtime.turns.deduplication.late_attempts import LateAttempts
 from crdtmesh.runtime.turns.deduplication.pending_routes import PendingRoutes
 from crdtmesh.runtime.turns.deduplication.released_holds import ReleasedHolds
@@ -51,7 +54,22 @@ def returning_node_trusts_its_copy() -> AbstractContextManager[object]:
     return mock.patch.object(StandingView, "permits", return_value=True)
 
 
+@contextmanager
+def work_never_expires() -> Iterator[None]:
+    with (
+        mock.patch.object(dispatcher, "expiry_failure", return_value=None),
+        mock.patch.object(dispatch, "expiry_failure", return_value=None),
+    ):
+        yield
+
+
+def per_node_work_waits_for_the_lease() -> AbstractContextManager[object]:
+    return mock.patch.object(Kernel, "may_run_per_node_work", lambda kernel: kernel.lease.is_current)
+
+
 BUGS = (
+    Bug(work_never_expires, "call_expires_in_a_pause"),
+    Bug(per_node_work_waits_for_the_lease, "per_node_call_runs_in_a_partition"),
     Bug(returning_node_trusts_its_copy, "returning_node_keeps_spawns_and_messages"),
     Bug(calls_are_ordered_by_their_names, "durable_calls_of_a_turn_start_in_order"),
     Bug(event_id_has_the_ballot, "event_keeps_its_id_after_a_restart"),

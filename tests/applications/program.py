@@ -18,6 +18,9 @@ CRDTS = ("set", "document")
 SINGLE_WRITERS = ("single", "history", "projection")
 """The kinds that apply an operation id once. `write="local"` and `placement="available"` give that up."""
 KINDS = (*STATELESS, *CRDTS, *SINGLE_WRITERS, "local", "available")
+PER_NODE = "per-node"
+"""Has a single-writer state, and is called at `OWN_NODE`. It is not in `KINDS`, because only `offline` draws it."""
+OWN_NODE = "n1"
 EXPIRING = (*CRDTS, "single", "local", "available")
 
 # --- how a call is made
@@ -28,6 +31,7 @@ WITH_ID = ("client with id", "contract")
 ONE_WAY = ("one-way", "plain message")
 MESSAGES = ("plain message", "message", "ordered message")
 TASKS = ("durable", "delayed", "job", "message", "ordered message", "schedule")
+MAY_EXPIRE = ("durable", "delayed", "message", "ordered message")
 NESTED = ("nested", "named")
 ROUTES = ("pipe", "forward")
 ORIGINS = (*REQUESTS, *ONE_WAY, *TASKS)
@@ -127,6 +131,7 @@ class Call:
             by the nested call `undo` and raise again. By default the error is not caught.
         times: how many equal calls the handler makes in one turn. Each is an operation of its own.
         naming: one of `NAMINGS`, if this delayed call has a call id. It then waits longer than any retry.
+        expires_s: the expiry of a client's call or message that is made in one of the ways `MAY_EXPIRE`.
     """
 
     by: str
@@ -139,6 +144,7 @@ class Call:
     undo: Call | None = None
     times: int = 1
     naming: str = ""
+    expires_s: int = 0
 
     @property
     def calls(self) -> list[Call]:
@@ -274,6 +280,8 @@ def may_call(by: str, caller: Actor | None, target: Actor) -> bool:
         return not target.is_template
     if by == "job":
         return target.kind in STATELESS
+    if by == "schedule":
+        return target.kind != PER_NODE
     return by not in WITH_ID or target.kind not in STATELESS
 
 
@@ -310,7 +318,7 @@ def is_valid(application: Application) -> bool:
         caller = None if parent is None else application.actor(parent.call.actor)
         if not may_call(call.by, caller, actor) or not all(may_take(step, actor) for step in call.steps):
             return False
-        if not _has_valid_options(call):
+        if not _has_valid_options(call) or (call.expires_s and (parent or call.by not in MAY_EXPIRE)):
             return False
     return bool(places) and all(each.target in names for each in application.operations if each.kind == "pause")
 

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from crdtmesh.sdk import Client, Refused
 from tests.applications.handlers import SYSTEM, address
 from tests.applications.history import History, View
-from tests.applications.program import Actor, Application
+from tests.applications.program import PER_NODE, Actor, Application
 
 
 async def view_of(client: Client, actor: Actor, node: str) -> View:
@@ -19,7 +19,7 @@ async def view_of(client: Client, actor: Actor, node: str) -> View:
         handled = None
     got = await client.state.get(SYSTEM, name, parent=parent)
     entries = [entry async for entry in client.state.list(SYSTEM, name, parent=parent)]
-    if actor.kind in ("local", "available"):  # their losing siblings were acknowledged, so they stay listed
+    if actor.kind in ("local", "available", PER_NODE):  # losing siblings were acknowledged, so they stay listed
         entries = [entry for entry in entries if entry.type_name != "LWWMap"]
     instances = await client.instances(SYSTEM, parent=actor.name)
     return View(
@@ -48,5 +48,8 @@ def disagreements(application: Application, history: History) -> Iterator[str]:
             yield f"{place} state.get has {sorted(view.got)}"
         if (view.listed or [frozenset()]) != [state]:
             yield f"{place} state.list has {[sorted(writes) for writes in view.listed]}"
-        if view.instances != ([name] if actor.is_template and view.handled is not None else []):
+        instances = [name] if actor.is_template and view.handled is not None else []
+        if actor.kind == PER_NODE:
+            instances = [f"n{number + 1}" for number in range(application.nodes)]
+        if view.instances != instances:
             yield f"{place} lists the instances {view.instances}"
