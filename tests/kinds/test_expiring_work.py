@@ -9,6 +9,8 @@ from crdtmesh.sdk.errors import DefinitionError, InvalidRequest
 from crdtmesh.testing import simulated
 from tests.kinds.farm import DAILY, RAN, SYSTEM, farm, on_farm, ran_at, stop_hosts
 
+pytestmark = pytest.mark.slow
+
 
 @on_farm()
 async def test_expired_call_is_a_dead_letter_that_only_a_forced_retry_runs(cluster):

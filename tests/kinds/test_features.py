@@ -307,4 +307,4 @@ def test_init_runs_first_whichever_feature_activates_an_actor():
             await cluster.advance(30)  # all actors are passivated
             await asyncio.gather(*(CHECKS[feature](actor) for actor in actors if works(feature, actor.kind)))
 
-    simulate(scenario, release(triggered()), nodes=1)
+    simulate(scenario, release(triggered(), ALL_KINDS), nodes=1)

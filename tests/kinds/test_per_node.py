@@ -1,13 +1,17 @@
 """A per-node actor does its work on its own node, with or without a majority, and never anywhere else."""
 
 import asyncio
+from unittest import mock
 
 import pytest
 
+from crdtmesh.runtime.upgrade import UpgradeGate
 from crdtmesh.sdk import DefinitionError, Host, InvalidRequest, RegistrationRefused, System, UnknownActor, action, timer
 from crdtmesh.testing import ActorTestKit, simulated
 from tests.applications import machines
 from tests.kinds.farm import DAILY, RAN, SYSTEM, farm, on_farm, ran_at
+
+pytestmark = pytest.mark.slow
 
 
 @on_farm(DAILY, per_node=True)
@@ -242,6 +246,21 @@ def test_restored_node_repeats_no_occurrence_and_no_call():
     machines.simulate(scenario, farm(DAILY, per_node=True))
 
 
+@pytest.mark.stand_in
+def test_both_features_are_refused_while_a_member_runs_the_previous_release():
+    async def scenario(cluster):
+        await cluster.client("n1").invoke(SYSTEM, "office", "nothing")
+        with mock.patch.object(UpgradeGate, "is_open", new=False):
+            with pytest.raises(RegistrationRefused, match="per_node needs this version on all nodes"):
+                await asyncio.wait_for(Host(meters, cluster.address("n1")).run(), 3)
+            with pytest.raises(InvalidRequest, match="expires needs this version on all nodes"):
+                await cluster.client("n1").send(SYSTEM, "gateway", "open", "x", expires="1m")
+            with pytest.raises(InvalidRequest, match="expires needs this version on all nodes"):
+                await cluster.client("n1").publish(SYSTEM, "orders", "x", expires="1m")
+
+    machines.simulate(scenario, farm(), nodes=1)
+
+
 meters = System(SYSTEM)
 
 
@@ -270,6 +289,30 @@ async def test_each_node_writes_its_own_state_offline_and_replicates_it_later(cl
     await cluster.recover()
     assert 1 == await cluster.client("n3").invoke(SYSTEM, "meter", "add", node="n1")
     assert 3 == await cluster.client("n1").invoke(SYSTEM, "meter", "add", node="n3")
+
+
+def two_meters(first, **options):
+    system = System(SYSTEM)
+    system.actor(first, per_node=True, state=dict, **options)(Meter)
+    system.actor("other", per_node=True, state=dict)(Meter)
+    return system
+
+
+@simulated(two_meters("meter"), seeds=1)
+async def test_two_per_node_actors_keep_their_own_states_and_work_through_a_rename(cluster):
+    client = cluster.client("n1")
+    await cluster.advance(10)
+    for name in ("meter", "meter", "other"):
+        await client.invoke(SYSTEM, name, "add", node="n2")
+    await client.send(SYSTEM, "meter", "add", node="n2", delay="2m")
+    for node in cluster.names:
+        cluster.restart(f"{node}.host", two_meters("gauge", was="meter"))
+    await cluster.advance("5m")
+    assert 4 == await client.invoke(SYSTEM, "gauge", "add", node="n2")
+    assert 2 == await client.invoke(SYSTEM, "other", "add", node="n2")
+    for name in ("gauge", "other"):
+        assert (await client.invoke(SYSTEM, name, "get", node="n3"))["samples"] >= 3
+    assert [] == await cluster.dead_letters()
 
 
 @pytest.mark.parametrize(
