@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from types import MappingProxyType
 from typing import Final, TypeAlias
 
+from crdtmesh.common.call_metadata import EXPIRES_METADATA
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.messages import NOOP_URL
 from crdtmesh.runtime.workflow import NO_DELAY, Invocation
@@ -77,6 +78,8 @@ def invocation_from(
         scheduled_ms += wall_ms
     caller = request.caller if request.HasField("caller") else None
     metadata = request.metadata
+    if scheduled_ms <= 0 and EXPIRES_METADATA in metadata:
+        scheduled_ms = NO_DELAY
     return Invocation(
         ActorAddress(system, name.name, parent),
         request.action_name,
