@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import json
+import tempfile
 from functools import partial
+from pathlib import Path
 
 from benchmarks.load import verify
 from benchmarks.tenfold import python
@@ -16,6 +18,21 @@ async def keys(run: Run) -> None:
     await in_lanes(run.names(), lambda name: run.client.counter(SYSTEM, name).increment())
     await _listing(run, "state list", "state", "list", f"{SYSTEM}/{run.tag}", "--limit", run.size)
     await _listing(run, "sql", "sql", f"{SYSTEM}/{run.tag}", "select name from entries")
+
+
+async def tables(run: Run) -> None:
+    """A CSV file with many rows."""
+    table = f"{run.tag}trees"
+    lines = [f"{name},Topaz,{number},{run.rng.random():.3f}\n" for number, name in enumerate(run.names())]
+    with tempfile.TemporaryDirectory() as folder:
+        file = Path(folder, "trees.csv")
+        file.write_text("".join(("id,variety,plot,height\n", *lines)))
+        async with run.row("table import"):
+            report = await run.worker.ask("table", "import", f"{SYSTEM}/{table}", file, "--format", "json")
+    verify(run.size, json.loads(report)["changed"])
+    async with run.row("table export"):
+        verify(run.size, len((await run.worker.ask("table", "export", f"{SYSTEM}/{table}")).splitlines()))
+    await _listing(run, "sql", "sql", f"{SYSTEM}/", f'select * from "{table}"')
 
 
 async def delayed_calls(run: Run) -> None:

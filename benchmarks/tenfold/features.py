@@ -26,6 +26,7 @@ FEATURES: Final = (
     Feature("python", python.keys, 500),
     Feature("python", python.watches, 90),
     Feature("python", python.collections, 1_000),
+    Feature("python", python.tables, 5_000),
     Feature("python", python.locks, 300),
     Feature("python", python.calls, 300),
     Feature("python", python.instances, 200),
@@ -42,6 +43,7 @@ FEATURES: Final = (
     Feature("http", http.messages, 500),
     Feature("http", http.schedules, 200),
     Feature("commands", commands.keys, 1_000),
+    Feature("commands", commands.tables, 2_000),
     Feature("commands", commands.delayed_calls, 300),
     Feature("commands", commands.histories, 100),
 )

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable
+from dataclasses import dataclass
 from functools import partial
 from itertools import islice
 from typing import Any, Final
@@ -103,6 +104,32 @@ async def _collection(run: Run, type_name: str) -> None:
         for first in range(0, len(removals), _BATCH):
             await update(removals[first : first + _BATCH])
     verify(1, await length())
+
+
+@dataclass
+class Tree:
+    """A row of `tables`."""
+
+    id: str
+    variety: str
+    plot: int
+    height: float
+    note: str = ""
+
+
+async def tables(run: Run) -> None:
+    """Many rows of one table."""
+    table = run.client.table(SYSTEM, f"{run.tag}trees", of=Tree)
+    trees = [Tree(name, "Topaz", number // 10, run.rng.random()) for number, name in enumerate(run.names())]
+    async with run.row("insert_many"):
+        verify(run.size, await table.insert_many(trees))
+    async with run.row("insert_many again"):
+        verify(0, await table.insert_many(trees))
+    async with run.row("where"):
+        verify(10, await count(table.where(plot=1)))
+    async with run.row("open a live copy"), run.client.live(SYSTEM, parent=f"{run.tag}trees") as copy:
+        verify(run.size, len(copy))
+    await run.probe("update", partial(table.update, trees[0].id, note="canker"), None)
 
 
 async def locks(run: Run) -> None:

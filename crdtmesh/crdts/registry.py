@@ -35,6 +35,7 @@ _BUILT_IN: Final[dict[str, tuple[str, str]]] = {
     "PNCounterMap": ("maps.map_counter", "PN_COUNTER_MAP"),
     "RWMap": ("maps.map_rw", "RW_MAP"),
     "RWSet": ("sets.set_rw", "RW_SET"),
+    "Row": ("maps.row", "ROW"),
     "Text": ("yjs.text", "TEXT"),
     "TwoPhaseSet": ("sets.set_2p", "TWO_PHASE_SET"),
     "UWMap": ("maps.map_uw", "UW_MAP"),
@@ -42,7 +43,8 @@ _BUILT_IN: Final[dict[str, tuple[str, str]]] = {
 }
 """Maps a type name to its module in this package and the name of its instance there.
 
-These types are part of the codec's format, so every node that reads the format knows them.
+These types are part of the codec's format, so every node that reads the format knows them. `Row` came later, but
+it is written only after the upgrade gate has latched, so no older node meets it.
 """
 
 _ADDED: Final[dict[str, tuple[str, str]]] = {

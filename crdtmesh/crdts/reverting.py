@@ -150,6 +150,13 @@ def _value_map(current: Any, wanted: Any) -> Iterator[Operation]:
         yield Operation("put", (key, wanted[key]))
 
 
+def _row(current: Any, wanted: Any) -> Iterator[Operation]:
+    if _without(current, wanted) or not wanted:  # no operation removes a field
+        yield Operation("clear")
+    if wanted:
+        yield Operation("insert", (wanted, None, "overwrite"))
+
+
 def _counter_map(current: Any, wanted: Any) -> Iterator[Operation]:
     yield from _removed_keys(current, wanted)
     for key in _changed_keys(current, wanted):
@@ -191,6 +198,7 @@ _BY_TYPE: Final[Mapping[str, Callable[[Any, Any], Iterator[Operation]]]] = {
     "PNCounterMap": _counter_map,
     "RWMap": _mixed_map,
     "RWSet": _set,
+    "Row": _row,
     "Text": _text,
     "UWMap": _mixed_map,
     "YDocument": _y_document,

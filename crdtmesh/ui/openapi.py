@@ -106,6 +106,13 @@ _UPDATE: Final = {
         "write": {**_TEXT, "description": "local, to(N), majority or all"},
     },
 }
+_UPDATES: Final = {
+    **_optional(
+        updates={**_list(_object(key=_TEXT, type=_TEXT, operations=_list(_OPERATION))), "maxItems": 1000},
+        write=_UPDATE["properties"]["write"],
+    ),
+    "required": ["updates"],
+}
 _ENTRY: Final = {
     **_object(system=_TEXT, key=_TEXT, type=_TEXT, value={}),
     "properties": {"system": _TEXT, "key": _TEXT, "type": _TEXT, "value": {}, "expires_at": _NUMBER},
@@ -230,15 +237,19 @@ def document(actors: Iterable[ActorInfo]) -> Schema:
         "kept-calls/{id}/drop": {"post": _operation("Drops a call", _object(is_found=_FLAG), (), _NOTHING)},
         "events": _events(),
         "openapi.json": _get("This document", {"type": "object"}),
-        "state/{system}": _get(
-            "Entries, in pages",
-            _object(entries=_list(_ENTRY), next=_TEXT),
-            "prefix",
-            "parent",
-            "after",
-            "limit",
-            "read",
-        ),
+        "state/{system}": {
+            **_get(
+                "Entries, in pages",
+                _object(entries=_list(_ENTRY), next=_TEXT),
+                *("prefix", "parent", "after", "limit", "read"),
+            ),
+            "post": _operation(
+                "Applies independent updates to many entries, such as the rows of the table in `parent`",
+                _object(results=_list(_optional(is_changed=_FLAG, error=_FAILURE))),
+                ("parent",),
+                _UPDATES,
+            ),
+        },
         "state/{system}/{key}": {
             **_get("An entry", _ENTRY, "key", "parent", "type", "read"),
             "post": _operation(

@@ -134,6 +134,11 @@ def _lww_map(draw: Drawing) -> Operation:
     return Operation("put", (_map_key(draw), draw.value()))
 
 
+def _row(draw: Drawing) -> Operation:
+    """Generates an overwrite of one field, which creates the row or edits it, and is never refused."""
+    return Operation("insert", ({_map_key(draw): draw.value()}, None, "overwrite"))
+
+
 def _counter_map(draw: Drawing) -> Operation:
     if draw.rng.random() < 0.2:
         return Operation("remove", (_map_key(draw),))
@@ -197,6 +202,7 @@ MIXES: Final[dict[str, Mix]] = {
     "PNCounterMap": _resettable(_counter_map, "clear"),
     "RWMap": _resettable(_mixed_map(_WITHOUT_SUMS), "reset"),
     "RWSet": _resettable(_add_or_remove, "reset"),
+    "Row": _resettable(_row, "clear"),
     "Text": _resettable(_written, "clear"),
     "TwoPhaseSet": _resettable(_add_or_remove, "reset"),
     "UWMap": _resettable(_mixed_map(_WITHOUT_SUMS), "clear"),

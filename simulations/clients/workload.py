@@ -54,7 +54,7 @@ def is_expiring(key: EntryKey) -> bool:
 
 def has_actor(key: EntryKey) -> bool:
     """Whether an entry is the state of an actor too."""
-    return not (is_expiring(key) or is_brief(key))
+    return not (is_expiring(key) or is_brief(key) or key.type_name == "Row")
 
 
 def is_brief(key: EntryKey) -> bool:
@@ -64,7 +64,7 @@ def is_brief(key: EntryKey) -> bool:
 
 def actors_of(plan: WorkloadPlan) -> dict[str, str]:
     """Returns the data type of each actor that hosts offer, by name. There is one actor for each entry."""
-    names = {f"{name}-{index}": name for name, _ in plan.mix for index in range(plan.keys)}
+    names = {f"{name}-{index}": name for name, _ in plan.mix if name != "Row" for index in range(plan.keys)}
     return names | {f"{UP_PREFIX}{index}": COUNTER for index in range(plan.keys)}
 
 

@@ -321,6 +321,7 @@ def _blackbox(rng: random.Random) -> BlackBoxPlan:
 
 def _mix(rng: random.Random) -> tuple[tuple[str, float], ...]:
     """Draws a few data types, usually including sets. More types mean less contention on each entry."""
-    names = rng.sample(sorted(MIXES), rng.choice((1, 2, 4, 8)))
+    # Another type would change the runs of all fixed seeds, so `Row` has its own, in `test_rows.py`.
+    names = rng.sample(sorted(MIXES.keys() - {"Row"}), rng.choice((1, 2, 4, 8)))
     chosen = sorted({*names, *(("ORSet",) if rng.random() < 0.7 else ())})
     return tuple((name, rng.uniform(0.5, 3.0)) for name in chosen)

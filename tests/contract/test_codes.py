@@ -35,4 +35,6 @@ def test_each_error_code_becomes_an_exception_of_its_own() -> None:
 
 
 def test_each_data_type_has_a_live_object_of_its_name() -> None:
-    assert list(registry.names()) == [live_type(name).type_name for name in registry.names()]
+    names = [name for name in registry.names() if name != "Row"]  # it is the state of no actor
+
+    assert names == [live_type(name).type_name for name in names]

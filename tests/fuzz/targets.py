@@ -5,7 +5,15 @@ Each target catches the errors that its parser declares. Any other exception is 
 
 from typing import Final
 
-from tests.fuzz import client_targets, crdt_targets, peer_targets, settings_targets, stream_targets, trust_targets
+from tests.fuzz import (
+    client_targets,
+    crdt_targets,
+    peer_targets,
+    settings_targets,
+    stream_targets,
+    table_targets,
+    trust_targets,
+)
 from tests.fuzz.engine import Target
 
 __all__ = ["TARGETS", "Target"]
@@ -16,5 +24,6 @@ TARGETS: Final = (
     *crdt_targets.TARGETS,
     *client_targets.TARGETS,
     *stream_targets.TARGETS,
+    *table_targets.TARGETS,
     *trust_targets.TARGETS,
 )

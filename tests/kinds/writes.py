@@ -148,6 +148,13 @@ async def persist_register(mesh, name):
     yield await value_of(mesh, name) == 1
 
 
+@writes("State.UpdateMany")
+async def insert_rows(mesh, name):
+    rows = [{"id": f"{name}-{number}", "name": name} for number in range(3)]
+    yield lambda client: client.table(SHOP, "rows").insert_many(rows)
+    yield rows == [await mesh.client.table(SHOP, "rows").get(row["id"]) for row in rows]
+
+
 @writes("State.Delete")
 async def delete_entry(mesh, name):
     await mesh.client.set(SHOP, name).add(1)

@@ -11,8 +11,8 @@ from crdtmesh.testing.histories import Event, History
 from tests.property import specifications_dots as dotted
 from tests.property import specifications_json as json
 from tests.property import specifications_maps as maps
+from tests.property import specifications_row, specifications_text, specifications_y_document
 from tests.property import specifications_slots as slots
-from tests.property import specifications_text, specifications_y_document
 from tests.property.strategies import REPLICA_IDS
 
 
@@ -101,6 +101,7 @@ FIRST_OPERATIONS: Mapping[str, tuple[str, PlainValue]] = {
     **dotted.FIRST_OPERATIONS,
     **maps.FIRST_OPERATIONS,
     **json.FIRST_OPERATIONS,
+    **specifications_row.FIRST_OPERATIONS,
     **specifications_text.FIRST_OPERATIONS,
     **specifications_y_document.FIRST_OPERATIONS,
     "PNCounter": ("increment", 2),

@@ -20,6 +20,7 @@ from tests.property import (
     specifications_dots,
     specifications_json,
     specifications_maps,
+    specifications_row,
     specifications_text,
     specifications_y_document,
 )
@@ -79,6 +80,7 @@ OPERATIONS: dict[str, st.SearchStrategy[Operation]] = {
     **specifications_dots.OPERATIONS,
     **specifications_maps.OPERATIONS,
     **specifications_json.OPERATIONS,
+    **specifications_row.OPERATIONS,
     **specifications_text.OPERATIONS,
     **specifications_y_document.OPERATIONS,
     "PNCounter": st.one_of(_increment, _increment, _decrement, operation("reset")),

@@ -49,6 +49,7 @@ CASES = [
     ("MaxRegister", each("set", arguments=(100, 1, 2)), lambda value: value == 2),
     ("MinRegister", each("set", arguments=(0, 1, 2)), lambda value: value == 1),
     ("LWWMap", [("put", key, 1) for key in "oab"], both),
+    ("Row", [("insert", {key: 1}) for key in "oab"], both),
     ("ORMultiMap", each("add_binding", "k"), lambda value: both(value["k"])),
     ("ORMultiMap", [("put", "k", [word]) for word in "oab"], lambda value: both(value["k"])),
     *(

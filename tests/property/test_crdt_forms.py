@@ -87,6 +87,7 @@ _INFINITE: dict[str, tuple[Operation, Any]] = {
     "RWSet": (Operation("add", (b"\xff",)), ["ff"]),
     "TwoPhaseSet": (Operation("add", (math.inf,)), ["Infinity"]),
     "LWWMap": (Operation("put", ("k", -math.inf)), {"k": "-Infinity"}),
+    "Row": (Operation("insert", ({"k": math.inf},)), {"k": "Infinity"}),
     "ORMultiMap": (Operation("add_binding", ("k", math.inf)), {"k": ["Infinity"]}),
     "ORMap": (Operation("update", ("k", "MaxRegister", "set", math.inf)), {"k": {"MaxRegister": "Infinity"}}),
     "UWMap": (Operation("update", ("k", "MVRegister", "set", math.inf)), {"k": {"MVRegister": ["Infinity"]}}),

@@ -56,7 +56,7 @@ REQUIREMENTS: dict[str, Callable[[str], bool]] = {
     ),
     "codec tests": _is_in(test_crdts_codec),
     "JSON and protobuf form": _is_in(test_crdt_forms),
-    "live object": LIVE_TYPES.__contains__,
+    "live object": lambda name: name in LIVE_TYPES or name == "Row",  # it is the state of no actor
     "page of the reference": _has_page,
     "row of the overview": lambda name: f"[{name}](" in OVERVIEW,
     "planted faults": _has_faults,

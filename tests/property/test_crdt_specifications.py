@@ -25,8 +25,8 @@ from crdtmesh.testing.worlds import Step
 from tests.property import specifications_dots as dotted
 from tests.property import specifications_json as json
 from tests.property import specifications_maps as maps
+from tests.property import specifications_row, specifications_text, specifications_y_document
 from tests.property import specifications_slots as slots
-from tests.property import specifications_text, specifications_y_document
 from tests.property.crdt_specifications_helpers import FIRST_OPERATIONS, MIXED_MAPS, lww_register, or_set, pn_counter
 from tests.property.strategies import OPERATIONS, REPLICA_IDS
 
@@ -40,6 +40,7 @@ SPECIFICATIONS: Mapping[str, Callable[[History], PlainValue]] = {
     "GCounter": pn_counter,
     **dotted.SPECIFICATIONS,
     **json.SPECIFICATIONS,
+    **specifications_row.SPECIFICATIONS,
     **specifications_text.SPECIFICATIONS,
     **specifications_y_document.SPECIFICATIONS,
     "LWWMap": maps.lww_map,

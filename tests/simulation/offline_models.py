@@ -1,4 +1,4 @@
-"""Applications whose wrong model fails only offline or with a wrong clock: the manual's four, and four further ones.
+"""Applications whose wrong model fails only offline or with a wrong clock: the manual's two, and six further ones.
 
 Each system has the actors `wrong` and `right`. A scenario takes one of the names, and uses default clients and faults.
 """
@@ -10,7 +10,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from crdtmesh.sdk import Context, LWWMap, ORSet, System, action
+from crdtmesh.sdk import Context, JsonDocument, LWWMap, LWWRegister, ORSet, System, action
 from crdtmesh.testing import SimulatedCluster
 from tests.unit.crdtmesh.testing.cluster.scenarios import retried
 
@@ -42,7 +42,19 @@ async def state_at(desk: Any) -> dict[str, Any]:
 
 
 def fields() -> Model:
-    system = system_of_the_guide("test_fields.py")
+    system = System("crm")
+
+    @system.actor("wrong", state=LWWRegister)
+    class OneValue:
+        @action
+        def edit(self, ctx: Context[LWWRegister[dict[str, str]]], field: str, text: str) -> None:
+            ctx.state.set({**(ctx.state.value or {}), field: text})
+
+    @system.actor("right", state=LWWMap)
+    class KeyForEachField:
+        @action
+        def edit(self, ctx: Context[LWWMap[str]], field: str, text: str) -> None:
+            ctx.state[field] = text
 
     async def scenario(cluster: SimulatedCluster, actor: str) -> None:
         desks = desks_of(cluster, system, actor)
@@ -57,7 +69,30 @@ def fields() -> Model:
 
 
 def deletion() -> Model:
-    system = system_of_the_guide("test_deletion.py")
+    system = System("crm")
+
+    class Contacts:
+        @action
+        def add(self, ctx: Context[JsonDocument], name: str) -> None:
+            ctx.state[name] = {"name": name, "phone": ""}
+
+        @action
+        def set_phone(self, ctx: Context[JsonDocument], name: str, phone: str) -> None:
+            if name in ctx.state:
+                ctx.state[name]["phone"] = phone
+
+    @system.actor("wrong", state=JsonDocument)
+    class Removing(Contacts):
+        @action
+        def delete(self, ctx: Context[JsonDocument], name: str) -> None:
+            ctx.state.pop(name, None)
+
+    @system.actor("right", state=JsonDocument)
+    class Marking(Contacts):
+        @action
+        def delete(self, ctx: Context[JsonDocument], name: str) -> None:
+            if name in ctx.state:
+                ctx.state[name]["is_deleted"] = True
 
     async def scenario(cluster: SimulatedCluster, actor: str) -> None:
         desks = desks_of(cluster, system, actor)

@@ -76,6 +76,15 @@ async def expiry(world: World) -> None:
         assert (await machine.client.state.get("shop", entry.key)).expires_at, f"{entry.key} never expires"
 
 
+async def table(world: World) -> None:
+    """Every node has each edit, in a whole row."""
+    for machine in world.machines:
+        rows = [entry.value async for entry in machine.client.state.list("shop", parent="parcels")]
+        assert not (fragments := [row for row in rows if row.keys() != {"id", "note"}]), fragments
+        packed = [row["id"] for row in rows if row["note"] == "packed"]
+        assert not (found := [*world.model.books["parcels"].differences(packed)]), f"{machine.name}: {found}"
+
+
 async def instance_ttl(world: World) -> None:
     regular = await world.first.client.invoke("shop", "rita", "read", parent="regular")
     assert not (found := [*world.model.books["rita"].differences(regular["ids"])]), found

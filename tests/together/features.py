@@ -136,6 +136,21 @@ async def document(clients: Clients, name: str) -> Outcome:
     return clients.record(name, outcome, "board")
 
 
+async def table(clients: Clients, name: str) -> Outcome:
+    """Imports a row, edits it, and repeats the import, which must not undo the edit."""
+    if not clients.began_upgraded:
+        return "not_applied"
+
+    async def write(client: Client) -> None:
+        rows = client.table("shop", "parcels", write=clients.write, timeout=TIMEOUT_S)
+        await rows.insert_many([{"id": name, "note": ""}], if_exists="keep")
+        await rows.update(name, note="packed")
+        await rows.insert_many([{"id": name, "note": ""}], if_exists="keep")
+
+    outcome = await clients.attempt(write, is_crdt=True)
+    return clients.record(name, "applied" if outcome == "applied" else "unknown", "parcels")
+
+
 async def stock(clients: Clients, name: str) -> Outcome:
     amount = clients.world.random.choice((-7, -3, -1, 5, 6))
 
@@ -236,7 +251,7 @@ async def remote_call(clients: Clients, name: str) -> Outcome:
 FEATURES: dict[str, Callable[[Clients, str], Awaitable[Outcome]]] = {
     feature.__name__: feature
     for feature in (
-        *(crdt_actor, single_writer, template, typed_map, document, stock, expiry, instance_ttl),
+        *(crdt_actor, single_writer, template, typed_map, document, table, stock, expiry, instance_ttl),
         *(outbox, route, delayed_call, job, topic, concurrent_calls, lock, remote_call),
     )
 }

@@ -96,7 +96,7 @@ class Model:
     """What the mesh must hold.
 
     Attributes:
-        books: by ledger or account, and for `prices`, `board`, `members`, `office` and each `history of ACCOUNT`.
+        books: by ledger or account, and for `prices`, `board`, `members`, `parcels`, `office` and each history.
         extras: the values that were written to each account's optional fields. A release that lacks one keeps it.
         earlier: the releases to which a rollback is allowed, oldest first.
         token: the highest fencing token so far.

@@ -23,7 +23,7 @@ PRELOADED = ("crdtmesh.cli", "crdtmesh.identity", "crdtmesh.mirror", "crdtmesh.s
 
 # Replaces the minutes after which `voters_max` replaces an unreachable voter.
 REPLACE_AFTER_S = 10.0
-# The variable that names a bug of `simulations.planted.voters`, `queues` or `late_retries`, to plant in every node.
+# The variable that names a bug of `simulations.planted`, to plant in every node.
 PLANTED = "TOGETHER_PLANTED"
 
 
@@ -64,9 +64,9 @@ def _adapt_voters_max() -> None:
             owner.__init__.__kwdefaults__["replace_after_s"] = REPLACE_AFTER_S
         # The planted bugs import modules that the previous release lacks.
         if "crdtmesh.runtime.durable.delivery.open_work" in sys.modules and (bug := os.environ.get(PLANTED)):
-            from simulations.planted import late_retries, patching, queues, voters
+            from simulations.planted import late_retries, patching, queues, tables, voters
 
-            module = next((each for each in (queues, late_retries) if hasattr(each, bug)), voters)
+            module = next((each for each in (queues, late_retries, tables) if hasattr(each, bug)), voters)
             getattr(module, bug)(patching.Patch())
 
 

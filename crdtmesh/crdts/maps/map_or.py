@@ -130,7 +130,7 @@ class ORMap(KeyAndType):
 
     Limits:
 
-    - A value cannot have a type without a reset: `BoundedCounter` or `YDocument`.
+    - A value cannot have a type without a reset: `BoundedCounter` or `YDocument`. Nor can it be a `Row`.
     - There is no `put`. To replace a value, call `remove` and `update` in one turn.
     - Maps nest up to 4 deep. The arguments for an inner map are again those of `update`.
     - A node stores and replicates values of types that it does not know, but omits them from reads.

@@ -32,6 +32,7 @@ MIXED_MAPS: Final = frozenset({"ORMap", "RWMap", "UWMap"})
 
 _NOT_RESETTABLE: Final[Mapping[str, str]] = {
     "BoundedCounter": "a removed slot would give spent rights back; keep it as a state of its own",
+    "Row": "it is created and deleted as a whole; keep it as a state of its own, in a table",
     "YDocument": "editors would bring back what was removed; keep it as a state of its own",
 }
 """Types that cannot be map values because removing a key resets its value, each with the error's explanation."""

@@ -48,6 +48,8 @@ def live_type(name: str) -> type[LiveState]:
         DefinitionError: the type is unknown. The message suggests the closest known name.
     """
     module = LIVE_TYPES.get(name)
+    if name == "Row":
+        raise DefinitionError("state: a Row belongs to a table, and has no actor; use client.table, or an LWWMap")
     if module is None:
         raise DefinitionError(f"state: no replicated type {name!r:.64}; {nearest(name, LIVE_TYPES)}")
     found: type[LiveState] = getattr(importlib.import_module(module), name)

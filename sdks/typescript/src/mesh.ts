@@ -30,10 +30,12 @@ import { LockReleases } from './lock-releases.js'
 import { type Lock, type LockOptions, withLock } from './locks.js'
 import { withoutIdentity } from './passed.js'
 import { RecordStream, type RecordStreamOptions } from './record-streams.js'
+import type { TableOptions } from './row-format.js'
 import { waitForReplacement } from './silence.js'
 import { StateEntry } from './state.js'
 import { openStream, type Stream } from './stream.js'
 import { type ConsumeOptions, consume, type KeptMessage, type Message, subscribe } from './subscribe.js'
+import { Table } from './table.js'
 import { runningCalls, withTrace } from './tracing.js'
 import type { Transport } from './transport.js'
 import type { Value } from './values.js'
@@ -383,6 +385,11 @@ export class Mesh implements Transport {
   /** An append-only stream of records, such as `farm/soil`, which every node accepts even while it is offline. */
   stream<T = Value>(path: string, options: RecordStreamOptions = {}): RecordStream<T> {
     return new RecordStream(this, ...split(path), options)
+  }
+
+  /** A table of rows whose fields merge: `mesh.table('farm/trees', { of: { id: '', height: 0 } })`. */
+  table<T extends object>(path: string, options: TableOptions<T>): Table<T> {
+    return new Table(this, ...split(path), options)
   }
 
   /** The entries of a system (`shop`), or those with a key prefix (`shop/stock/`), to list or to watch. */

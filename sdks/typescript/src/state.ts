@@ -46,6 +46,7 @@ export type TypeName =
   | 'PNCounterMap'
   | 'RWMap'
   | 'RWSet'
+  | 'Row'
   | 'Text'
   | 'TwoPhaseSet'
   | 'UWMap'

@@ -51,6 +51,18 @@ class UpdateOfAnExtendedEntry(Update):
         self.ttl = 3_600
 
 
+class ImportOfAnEditedRow(Cell):
+    async def missed(self, client):
+        await client.table(SHOP, "rows").insert({"id": self.name, "note": ""})
+        await client.table(SHOP, "rows").update(self.name, note="edited")
+
+    async def act(self, client):
+        await client.table(SHOP, "rows").insert_many([{"id": self.name, "note": ""}], if_exists="keep")
+
+    async def after(self, client):
+        return (await client.table(SHOP, "rows").get(self.name))["note"]
+
+
 class RepeatedUpdate(Cell):
     async def missed(self, client):
         await client.counter(SHOP, self.name).increment(operation_id=self.name)

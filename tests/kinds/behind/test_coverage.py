@@ -57,6 +57,7 @@ METHODS = {
     "State.Update": entries.UpdateOfAnExtendedEntry,
     "Streams.Append": entries.AppendToAStream,
     "Streams.Trim": entries.TrimOfAStream,
+    "State.UpdateMany": entries.ImportOfAnEditedRow,
     **because("a local read", "Actors.List, Actors.Calls, Actors.KeptCalls, Actors.FindWork, Actors.Probe"),
     **because("a local read", "Cluster.Members, Cluster.Status, Cluster.Explain, Cluster.Changes, Streams.Read"),
     **because("it catches up with every member", "Cluster.Sync"),

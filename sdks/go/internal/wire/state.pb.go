@@ -136,7 +136,7 @@ func (x StateChange_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use StateChange_Kind.Descriptor instead.
 func (StateChange_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{18, 0}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{22, 0}
 }
 
 // All three fields identify an entry, because the same key may exist with two types.
@@ -816,6 +816,278 @@ func (x *UpdateStateResponse) GetToken() string {
 	return ""
 }
 
+type UpdateManyRequest struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	System string                 `protobuf:"bytes,1,opt,name=system,proto3" json:"system,omitempty"`
+	// Each entry may be listed once.
+	Updates      []*KeyUpdate  `protobuf:"bytes,2,rep,name=updates,proto3" json:"updates,omitempty"`
+	Level        Level         `protobuf:"varint,3,opt,name=level,proto3,enum=crdtmesh.v1.Level" json:"level,omitempty"`
+	LevelOptions *LevelOptions `protobuf:"bytes,4,opt,name=level_options,json=levelOptions,proto3" json:"level_options,omitempty"`
+	// As in GetStateRequest.
+	WithoutToken  bool `protobuf:"varint,5,opt,name=without_token,json=withoutToken,proto3" json:"without_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UpdateManyRequest) Reset() {
+	*x = UpdateManyRequest{}
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UpdateManyRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UpdateManyRequest) ProtoMessage() {}
+
+func (x *UpdateManyRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UpdateManyRequest.ProtoReflect.Descriptor instead.
+func (*UpdateManyRequest) Descriptor() ([]byte, []int) {
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *UpdateManyRequest) GetSystem() string {
+	if x != nil {
+		return x.System
+	}
+	return ""
+}
+
+func (x *UpdateManyRequest) GetUpdates() []*KeyUpdate {
+	if x != nil {
+		return x.Updates
+	}
+	return nil
+}
+
+func (x *UpdateManyRequest) GetLevel() Level {
+	if x != nil {
+		return x.Level
+	}
+	return Level_LEVEL_DEFAULT
+}
+
+func (x *UpdateManyRequest) GetLevelOptions() *LevelOptions {
+	if x != nil {
+		return x.LevelOptions
+	}
+	return nil
+}
+
+func (x *UpdateManyRequest) GetWithoutToken() bool {
+	if x != nil {
+		return x.WithoutToken
+	}
+	return false
+}
+
+type KeyUpdate struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The key of a table's row is the table's name, the character U+001F, and the row's key as text.
+	Key           string     `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	Type          string     `protobuf:"bytes,2,opt,name=type,proto3" json:"type,omitempty"`
+	Mutations     *Mutations `protobuf:"bytes,3,opt,name=mutations,proto3" json:"mutations,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeyUpdate) Reset() {
+	*x = KeyUpdate{}
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeyUpdate) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeyUpdate) ProtoMessage() {}
+
+func (x *KeyUpdate) ProtoReflect() protoreflect.Message {
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeyUpdate.ProtoReflect.Descriptor instead.
+func (*KeyUpdate) Descriptor() ([]byte, []int) {
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *KeyUpdate) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *KeyUpdate) GetType() string {
+	if x != nil {
+		return x.Type
+	}
+	return ""
+}
+
+func (x *KeyUpdate) GetMutations() *Mutations {
+	if x != nil {
+		return x.Mutations
+	}
+	return nil
+}
+
+type UpdateManyResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// In the order of the updates.
+	Results []*UpdateResult `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
+	// A session token for each shard of the entries; see GetStateResponse.
+	Tokens        []string `protobuf:"bytes,2,rep,name=tokens,proto3" json:"tokens,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UpdateManyResponse) Reset() {
+	*x = UpdateManyResponse{}
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UpdateManyResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UpdateManyResponse) ProtoMessage() {}
+
+func (x *UpdateManyResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UpdateManyResponse.ProtoReflect.Descriptor instead.
+func (*UpdateManyResponse) Descriptor() ([]byte, []int) {
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *UpdateManyResponse) GetResults() []*UpdateResult {
+	if x != nil {
+		return x.Results
+	}
+	return nil
+}
+
+func (x *UpdateManyResponse) GetTokens() []string {
+	if x != nil {
+		return x.Tokens
+	}
+	return nil
+}
+
+type UpdateResult struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// False if the operations had no effect, or failed.
+	Changed bool `protobuf:"varint,1,opt,name=changed,proto3" json:"changed,omitempty"`
+	// This and the following fields are set only if the update failed.
+	Code    ErrorCode `protobuf:"varint,2,opt,name=code,proto3,enum=crdtmesh.v1.ErrorCode" json:"code,omitempty"`
+	Outcome Outcome   `protobuf:"varint,3,opt,name=outcome,proto3,enum=crdtmesh.v1.Outcome" json:"outcome,omitempty"`
+	Message string    `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
+	// The reason and the values of a refusal, as JSON, such as that of a BoundedCounter; otherwise empty.
+	Refusal       string `protobuf:"bytes,5,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UpdateResult) Reset() {
+	*x = UpdateResult{}
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UpdateResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UpdateResult) ProtoMessage() {}
+
+func (x *UpdateResult) ProtoReflect() protoreflect.Message {
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UpdateResult.ProtoReflect.Descriptor instead.
+func (*UpdateResult) Descriptor() ([]byte, []int) {
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *UpdateResult) GetChanged() bool {
+	if x != nil {
+		return x.Changed
+	}
+	return false
+}
+
+func (x *UpdateResult) GetCode() ErrorCode {
+	if x != nil {
+		return x.Code
+	}
+	return ErrorCode_ERROR_CODE_UNSPECIFIED
+}
+
+func (x *UpdateResult) GetOutcome() Outcome {
+	if x != nil {
+		return x.Outcome
+	}
+	return Outcome_OUTCOME_UNSPECIFIED
+}
+
+func (x *UpdateResult) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+func (x *UpdateResult) GetRefusal() string {
+	if x != nil {
+		return x.Refusal
+	}
+	return ""
+}
+
 type DeleteStateRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The type may be left out when only one exists under the key. A BoundedCounter can't be removed.
@@ -830,7 +1102,7 @@ type DeleteStateRequest struct {
 
 func (x *DeleteStateRequest) Reset() {
 	*x = DeleteStateRequest{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[9]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -842,7 +1114,7 @@ func (x *DeleteStateRequest) String() string {
 func (*DeleteStateRequest) ProtoMessage() {}
 
 func (x *DeleteStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[9]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -855,7 +1127,7 @@ func (x *DeleteStateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteStateRequest.ProtoReflect.Descriptor instead.
 func (*DeleteStateRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{9}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *DeleteStateRequest) GetKey() *StateKey {
@@ -898,7 +1170,7 @@ type DeleteStateResponse struct {
 
 func (x *DeleteStateResponse) Reset() {
 	*x = DeleteStateResponse{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[10]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -910,7 +1182,7 @@ func (x *DeleteStateResponse) String() string {
 func (*DeleteStateResponse) ProtoMessage() {}
 
 func (x *DeleteStateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[10]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -923,7 +1195,7 @@ func (x *DeleteStateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteStateResponse.ProtoReflect.Descriptor instead.
 func (*DeleteStateResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{10}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *DeleteStateResponse) GetFound() bool {
@@ -963,7 +1235,7 @@ type CompareAndSetRequest struct {
 
 func (x *CompareAndSetRequest) Reset() {
 	*x = CompareAndSetRequest{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[11]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -975,7 +1247,7 @@ func (x *CompareAndSetRequest) String() string {
 func (*CompareAndSetRequest) ProtoMessage() {}
 
 func (x *CompareAndSetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[11]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -988,7 +1260,7 @@ func (x *CompareAndSetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompareAndSetRequest.ProtoReflect.Descriptor instead.
 func (*CompareAndSetRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{11}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *CompareAndSetRequest) GetKey() *StateKey {
@@ -1047,7 +1319,7 @@ type SwapRequest struct {
 
 func (x *SwapRequest) Reset() {
 	*x = SwapRequest{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[12]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1059,7 +1331,7 @@ func (x *SwapRequest) String() string {
 func (*SwapRequest) ProtoMessage() {}
 
 func (x *SwapRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[12]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1072,7 +1344,7 @@ func (x *SwapRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwapRequest.ProtoReflect.Descriptor instead.
 func (*SwapRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{12}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SwapRequest) GetKey() *StateKey {
@@ -1128,7 +1400,7 @@ type SwapResponse struct {
 
 func (x *SwapResponse) Reset() {
 	*x = SwapResponse{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[13]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1140,7 +1412,7 @@ func (x *SwapResponse) String() string {
 func (*SwapResponse) ProtoMessage() {}
 
 func (x *SwapResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[13]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1153,7 +1425,7 @@ func (x *SwapResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwapResponse.ProtoReflect.Descriptor instead.
 func (*SwapResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{13}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *SwapResponse) GetApplied() bool {
@@ -1210,7 +1482,7 @@ type AwaitLockRequest struct {
 
 func (x *AwaitLockRequest) Reset() {
 	*x = AwaitLockRequest{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[14]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1222,7 +1494,7 @@ func (x *AwaitLockRequest) String() string {
 func (*AwaitLockRequest) ProtoMessage() {}
 
 func (x *AwaitLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[14]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1235,7 +1507,7 @@ func (x *AwaitLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitLockRequest.ProtoReflect.Descriptor instead.
 func (*AwaitLockRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{14}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *AwaitLockRequest) GetSystem() string {
@@ -1292,7 +1564,7 @@ type AwaitLockResponse struct {
 
 func (x *AwaitLockResponse) Reset() {
 	*x = AwaitLockResponse{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[15]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1304,7 +1576,7 @@ func (x *AwaitLockResponse) String() string {
 func (*AwaitLockResponse) ProtoMessage() {}
 
 func (x *AwaitLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[15]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1317,7 +1589,7 @@ func (x *AwaitLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitLockResponse.ProtoReflect.Descriptor instead.
 func (*AwaitLockResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{15}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *AwaitLockResponse) GetAttempt() *SwapResponse {
@@ -1360,7 +1632,7 @@ type WatchStateRequest struct {
 
 func (x *WatchStateRequest) Reset() {
 	*x = WatchStateRequest{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[16]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1372,7 +1644,7 @@ func (x *WatchStateRequest) String() string {
 func (*WatchStateRequest) ProtoMessage() {}
 
 func (x *WatchStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[16]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1385,7 +1657,7 @@ func (x *WatchStateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchStateRequest.ProtoReflect.Descriptor instead.
 func (*WatchStateRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{16}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *WatchStateRequest) GetSystem() string {
@@ -1488,7 +1760,7 @@ type WatchStateResponse struct {
 
 func (x *WatchStateResponse) Reset() {
 	*x = WatchStateResponse{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[17]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1500,7 +1772,7 @@ func (x *WatchStateResponse) String() string {
 func (*WatchStateResponse) ProtoMessage() {}
 
 func (x *WatchStateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[17]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1513,7 +1785,7 @@ func (x *WatchStateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchStateResponse.ProtoReflect.Descriptor instead.
 func (*WatchStateResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{17}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *WatchStateResponse) GetSnapshotBegins() SnapshotReason {
@@ -1573,7 +1845,7 @@ type StateChange struct {
 
 func (x *StateChange) Reset() {
 	*x = StateChange{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[18]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1585,7 +1857,7 @@ func (x *StateChange) String() string {
 func (*StateChange) ProtoMessage() {}
 
 func (x *StateChange) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[18]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1598,7 +1870,7 @@ func (x *StateChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateChange.ProtoReflect.Descriptor instead.
 func (*StateChange) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{18}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *StateChange) GetKind() StateChange_Kind {
@@ -1667,7 +1939,7 @@ type SetDifference struct {
 
 func (x *SetDifference) Reset() {
 	*x = SetDifference{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[19]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1679,7 +1951,7 @@ func (x *SetDifference) String() string {
 func (*SetDifference) ProtoMessage() {}
 
 func (x *SetDifference) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[19]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1692,7 +1964,7 @@ func (x *SetDifference) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDifference.ProtoReflect.Descriptor instead.
 func (*SetDifference) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{19}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *SetDifference) GetAdded() []*Data {
@@ -1718,7 +1990,7 @@ type MapDifference struct {
 
 func (x *MapDifference) Reset() {
 	*x = MapDifference{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[20]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1730,7 +2002,7 @@ func (x *MapDifference) String() string {
 func (*MapDifference) ProtoMessage() {}
 
 func (x *MapDifference) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[20]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1743,7 +2015,7 @@ func (x *MapDifference) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MapDifference.ProtoReflect.Descriptor instead.
 func (*MapDifference) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{20}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *MapDifference) GetKeys() []*KeyDifference {
@@ -1766,7 +2038,7 @@ type KeyDifference struct {
 
 func (x *KeyDifference) Reset() {
 	*x = KeyDifference{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[21]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1778,7 +2050,7 @@ func (x *KeyDifference) String() string {
 func (*KeyDifference) ProtoMessage() {}
 
 func (x *KeyDifference) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[21]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1791,7 +2063,7 @@ func (x *KeyDifference) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyDifference.ProtoReflect.Descriptor instead.
 func (*KeyDifference) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{21}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *KeyDifference) GetKey() string {
@@ -1825,7 +2097,7 @@ type FlushWatchRequest struct {
 
 func (x *FlushWatchRequest) Reset() {
 	*x = FlushWatchRequest{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[22]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1837,7 +2109,7 @@ func (x *FlushWatchRequest) String() string {
 func (*FlushWatchRequest) ProtoMessage() {}
 
 func (x *FlushWatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[22]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1850,7 +2122,7 @@ func (x *FlushWatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FlushWatchRequest.ProtoReflect.Descriptor instead.
 func (*FlushWatchRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{22}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *FlushWatchRequest) GetResumeToken() string {
@@ -1872,7 +2144,7 @@ type FlushWatchResponse struct {
 
 func (x *FlushWatchResponse) Reset() {
 	*x = FlushWatchResponse{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[23]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1884,7 +2156,7 @@ func (x *FlushWatchResponse) String() string {
 func (*FlushWatchResponse) ProtoMessage() {}
 
 func (x *FlushWatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[23]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1897,7 +2169,7 @@ func (x *FlushWatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FlushWatchResponse.ProtoReflect.Descriptor instead.
 func (*FlushWatchResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{23}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *FlushWatchResponse) GetFound() bool {
@@ -1971,7 +2243,26 @@ const file_crdtmesh_v1_state_proto_rawDesc = "" +
 	"\achanged\x18\x01 \x01(\bR\achanged\x12(\n" +
 	"\x05value\x18\x02 \x01(\v2\x12.crdtmesh.v1.ValueR\x05value\x125\n" +
 	"\fother_values\x18\x03 \x03(\v2\x12.crdtmesh.v1.ValueR\votherValues\x12\x14\n" +
-	"\x05token\x18\x04 \x01(\tR\x05token\"\xcc\x01\n" +
+	"\x05token\x18\x04 \x01(\tR\x05token\"\xec\x01\n" +
+	"\x11UpdateManyRequest\x12\x16\n" +
+	"\x06system\x18\x01 \x01(\tR\x06system\x120\n" +
+	"\aupdates\x18\x02 \x03(\v2\x16.crdtmesh.v1.KeyUpdateR\aupdates\x12(\n" +
+	"\x05level\x18\x03 \x01(\x0e2\x12.crdtmesh.v1.LevelR\x05level\x12>\n" +
+	"\rlevel_options\x18\x04 \x01(\v2\x19.crdtmesh.v1.LevelOptionsR\flevelOptions\x12#\n" +
+	"\rwithout_token\x18\x05 \x01(\bR\fwithoutToken\"g\n" +
+	"\tKeyUpdate\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x12\n" +
+	"\x04type\x18\x02 \x01(\tR\x04type\x124\n" +
+	"\tmutations\x18\x03 \x01(\v2\x16.crdtmesh.v1.MutationsR\tmutations\"a\n" +
+	"\x12UpdateManyResponse\x123\n" +
+	"\aresults\x18\x01 \x03(\v2\x19.crdtmesh.v1.UpdateResultR\aresults\x12\x16\n" +
+	"\x06tokens\x18\x02 \x03(\tR\x06tokens\"\xb8\x01\n" +
+	"\fUpdateResult\x12\x18\n" +
+	"\achanged\x18\x01 \x01(\bR\achanged\x12*\n" +
+	"\x04code\x18\x02 \x01(\x0e2\x16.crdtmesh.v1.ErrorCodeR\x04code\x12.\n" +
+	"\aoutcome\x18\x03 \x01(\x0e2\x14.crdtmesh.v1.OutcomeR\aoutcome\x12\x18\n" +
+	"\amessage\x18\x04 \x01(\tR\amessage\x12\x18\n" +
+	"\arefusal\x18\x05 \x01(\tR\arefusal\"\xcc\x01\n" +
 	"\x12DeleteStateRequest\x12'\n" +
 	"\x03key\x18\x01 \x01(\v2\x15.crdtmesh.v1.StateKeyR\x03key\x12(\n" +
 	"\x05level\x18\x02 \x01(\x0e2\x12.crdtmesh.v1.LevelR\x05level\x12>\n" +
@@ -2064,11 +2355,13 @@ const file_crdtmesh_v1_state_proto_rawDesc = "" +
 	"\x0eSNAPSHOT_FIRST\x10\x01\x12\x17\n" +
 	"\x13SNAPSHOT_OTHER_NODE\x10\x02\x12\x14\n" +
 	"\x10SNAPSHOT_EXPIRED\x10\x03\x12\x1c\n" +
-	"\x18SNAPSHOT_OTHER_SELECTION\x10\x042\x9f\x05\n" +
+	"\x18SNAPSHOT_OTHER_SELECTION\x10\x042\xee\x05\n" +
 	"\x05State\x12B\n" +
 	"\x03Get\x12\x1c.crdtmesh.v1.GetStateRequest\x1a\x1d.crdtmesh.v1.GetStateResponse\x12E\n" +
 	"\x04List\x12\x1d.crdtmesh.v1.ListStateRequest\x1a\x1e.crdtmesh.v1.ListStateResponse\x12K\n" +
-	"\x06Update\x12\x1f.crdtmesh.v1.UpdateStateRequest\x1a .crdtmesh.v1.UpdateStateResponse\x12K\n" +
+	"\x06Update\x12\x1f.crdtmesh.v1.UpdateStateRequest\x1a .crdtmesh.v1.UpdateStateResponse\x12M\n" +
+	"\n" +
+	"UpdateMany\x12\x1e.crdtmesh.v1.UpdateManyRequest\x1a\x1f.crdtmesh.v1.UpdateManyResponse\x12K\n" +
 	"\x06Delete\x12\x1f.crdtmesh.v1.DeleteStateRequest\x1a .crdtmesh.v1.DeleteStateResponse\x12M\n" +
 	"\rCompareAndSet\x12!.crdtmesh.v1.CompareAndSetRequest\x1a\x19.crdtmesh.v1.SwapResponse\x12;\n" +
 	"\x04Swap\x12\x18.crdtmesh.v1.SwapRequest\x1a\x19.crdtmesh.v1.SwapResponse\x12J\n" +
@@ -2090,7 +2383,7 @@ func file_crdtmesh_v1_state_proto_rawDescGZIP() []byte {
 }
 
 var file_crdtmesh_v1_state_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_crdtmesh_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_crdtmesh_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_crdtmesh_v1_state_proto_goTypes = []any{
 	(SnapshotReason)(0),          // 0: crdtmesh.v1.SnapshotReason
 	(StateChange_Kind)(0),        // 1: crdtmesh.v1.StateChange.Kind
@@ -2103,95 +2396,110 @@ var file_crdtmesh_v1_state_proto_goTypes = []any{
 	(*EntryUpdate)(nil),          // 8: crdtmesh.v1.EntryUpdate
 	(*UpdateStateRequest)(nil),   // 9: crdtmesh.v1.UpdateStateRequest
 	(*UpdateStateResponse)(nil),  // 10: crdtmesh.v1.UpdateStateResponse
-	(*DeleteStateRequest)(nil),   // 11: crdtmesh.v1.DeleteStateRequest
-	(*DeleteStateResponse)(nil),  // 12: crdtmesh.v1.DeleteStateResponse
-	(*CompareAndSetRequest)(nil), // 13: crdtmesh.v1.CompareAndSetRequest
-	(*SwapRequest)(nil),          // 14: crdtmesh.v1.SwapRequest
-	(*SwapResponse)(nil),         // 15: crdtmesh.v1.SwapResponse
-	(*AwaitLockRequest)(nil),     // 16: crdtmesh.v1.AwaitLockRequest
-	(*AwaitLockResponse)(nil),    // 17: crdtmesh.v1.AwaitLockResponse
-	(*WatchStateRequest)(nil),    // 18: crdtmesh.v1.WatchStateRequest
-	(*WatchStateResponse)(nil),   // 19: crdtmesh.v1.WatchStateResponse
-	(*StateChange)(nil),          // 20: crdtmesh.v1.StateChange
-	(*SetDifference)(nil),        // 21: crdtmesh.v1.SetDifference
-	(*MapDifference)(nil),        // 22: crdtmesh.v1.MapDifference
-	(*KeyDifference)(nil),        // 23: crdtmesh.v1.KeyDifference
-	(*FlushWatchRequest)(nil),    // 24: crdtmesh.v1.FlushWatchRequest
-	(*FlushWatchResponse)(nil),   // 25: crdtmesh.v1.FlushWatchResponse
-	(Level)(0),                   // 26: crdtmesh.v1.Level
-	(*LevelOptions)(nil),         // 27: crdtmesh.v1.LevelOptions
-	(*Data)(nil),                 // 28: crdtmesh.v1.Data
-	(*Value)(nil),                // 29: crdtmesh.v1.Value
-	(*Mutations)(nil),            // 30: crdtmesh.v1.Mutations
+	(*UpdateManyRequest)(nil),    // 11: crdtmesh.v1.UpdateManyRequest
+	(*KeyUpdate)(nil),            // 12: crdtmesh.v1.KeyUpdate
+	(*UpdateManyResponse)(nil),   // 13: crdtmesh.v1.UpdateManyResponse
+	(*UpdateResult)(nil),         // 14: crdtmesh.v1.UpdateResult
+	(*DeleteStateRequest)(nil),   // 15: crdtmesh.v1.DeleteStateRequest
+	(*DeleteStateResponse)(nil),  // 16: crdtmesh.v1.DeleteStateResponse
+	(*CompareAndSetRequest)(nil), // 17: crdtmesh.v1.CompareAndSetRequest
+	(*SwapRequest)(nil),          // 18: crdtmesh.v1.SwapRequest
+	(*SwapResponse)(nil),         // 19: crdtmesh.v1.SwapResponse
+	(*AwaitLockRequest)(nil),     // 20: crdtmesh.v1.AwaitLockRequest
+	(*AwaitLockResponse)(nil),    // 21: crdtmesh.v1.AwaitLockResponse
+	(*WatchStateRequest)(nil),    // 22: crdtmesh.v1.WatchStateRequest
+	(*WatchStateResponse)(nil),   // 23: crdtmesh.v1.WatchStateResponse
+	(*StateChange)(nil),          // 24: crdtmesh.v1.StateChange
+	(*SetDifference)(nil),        // 25: crdtmesh.v1.SetDifference
+	(*MapDifference)(nil),        // 26: crdtmesh.v1.MapDifference
+	(*KeyDifference)(nil),        // 27: crdtmesh.v1.KeyDifference
+	(*FlushWatchRequest)(nil),    // 28: crdtmesh.v1.FlushWatchRequest
+	(*FlushWatchResponse)(nil),   // 29: crdtmesh.v1.FlushWatchResponse
+	(Level)(0),                   // 30: crdtmesh.v1.Level
+	(*LevelOptions)(nil),         // 31: crdtmesh.v1.LevelOptions
+	(*Data)(nil),                 // 32: crdtmesh.v1.Data
+	(*Value)(nil),                // 33: crdtmesh.v1.Value
+	(*Mutations)(nil),            // 34: crdtmesh.v1.Mutations
+	(ErrorCode)(0),               // 35: crdtmesh.v1.ErrorCode
+	(Outcome)(0),                 // 36: crdtmesh.v1.Outcome
 }
 var file_crdtmesh_v1_state_proto_depIdxs = []int32{
 	2,  // 0: crdtmesh.v1.GetStateRequest.key:type_name -> crdtmesh.v1.StateKey
-	26, // 1: crdtmesh.v1.GetStateRequest.level:type_name -> crdtmesh.v1.Level
-	27, // 2: crdtmesh.v1.GetStateRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
-	28, // 3: crdtmesh.v1.GetStateRequest.parts:type_name -> crdtmesh.v1.Data
+	30, // 1: crdtmesh.v1.GetStateRequest.level:type_name -> crdtmesh.v1.Level
+	31, // 2: crdtmesh.v1.GetStateRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
+	32, // 3: crdtmesh.v1.GetStateRequest.parts:type_name -> crdtmesh.v1.Data
 	2,  // 4: crdtmesh.v1.GetStateResponse.key:type_name -> crdtmesh.v1.StateKey
-	29, // 5: crdtmesh.v1.GetStateResponse.value:type_name -> crdtmesh.v1.Value
-	26, // 6: crdtmesh.v1.ListStateRequest.level:type_name -> crdtmesh.v1.Level
-	27, // 7: crdtmesh.v1.ListStateRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
+	33, // 5: crdtmesh.v1.GetStateResponse.value:type_name -> crdtmesh.v1.Value
+	30, // 6: crdtmesh.v1.ListStateRequest.level:type_name -> crdtmesh.v1.Level
+	31, // 7: crdtmesh.v1.ListStateRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
 	7,  // 8: crdtmesh.v1.ListStateResponse.entries:type_name -> crdtmesh.v1.StateEntry
 	2,  // 9: crdtmesh.v1.StateEntry.key:type_name -> crdtmesh.v1.StateKey
-	29, // 10: crdtmesh.v1.StateEntry.value:type_name -> crdtmesh.v1.Value
+	33, // 10: crdtmesh.v1.StateEntry.value:type_name -> crdtmesh.v1.Value
 	2,  // 11: crdtmesh.v1.EntryUpdate.key:type_name -> crdtmesh.v1.StateKey
-	30, // 12: crdtmesh.v1.EntryUpdate.mutations:type_name -> crdtmesh.v1.Mutations
+	34, // 12: crdtmesh.v1.EntryUpdate.mutations:type_name -> crdtmesh.v1.Mutations
 	2,  // 13: crdtmesh.v1.UpdateStateRequest.key:type_name -> crdtmesh.v1.StateKey
-	30, // 14: crdtmesh.v1.UpdateStateRequest.mutations:type_name -> crdtmesh.v1.Mutations
-	26, // 15: crdtmesh.v1.UpdateStateRequest.level:type_name -> crdtmesh.v1.Level
-	27, // 16: crdtmesh.v1.UpdateStateRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
+	34, // 14: crdtmesh.v1.UpdateStateRequest.mutations:type_name -> crdtmesh.v1.Mutations
+	30, // 15: crdtmesh.v1.UpdateStateRequest.level:type_name -> crdtmesh.v1.Level
+	31, // 16: crdtmesh.v1.UpdateStateRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
 	8,  // 17: crdtmesh.v1.UpdateStateRequest.others:type_name -> crdtmesh.v1.EntryUpdate
-	29, // 18: crdtmesh.v1.UpdateStateResponse.value:type_name -> crdtmesh.v1.Value
-	29, // 19: crdtmesh.v1.UpdateStateResponse.other_values:type_name -> crdtmesh.v1.Value
-	2,  // 20: crdtmesh.v1.DeleteStateRequest.key:type_name -> crdtmesh.v1.StateKey
-	26, // 21: crdtmesh.v1.DeleteStateRequest.level:type_name -> crdtmesh.v1.Level
-	27, // 22: crdtmesh.v1.DeleteStateRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
-	2,  // 23: crdtmesh.v1.CompareAndSetRequest.key:type_name -> crdtmesh.v1.StateKey
-	28, // 24: crdtmesh.v1.CompareAndSetRequest.expected:type_name -> crdtmesh.v1.Data
-	28, // 25: crdtmesh.v1.CompareAndSetRequest.value:type_name -> crdtmesh.v1.Data
-	2,  // 26: crdtmesh.v1.SwapRequest.key:type_name -> crdtmesh.v1.StateKey
-	28, // 27: crdtmesh.v1.SwapRequest.value:type_name -> crdtmesh.v1.Data
-	28, // 28: crdtmesh.v1.SwapResponse.value:type_name -> crdtmesh.v1.Data
-	28, // 29: crdtmesh.v1.SwapResponse.previous:type_name -> crdtmesh.v1.Data
-	15, // 30: crdtmesh.v1.AwaitLockResponse.attempt:type_name -> crdtmesh.v1.SwapResponse
-	0,  // 31: crdtmesh.v1.WatchStateResponse.snapshot_begins:type_name -> crdtmesh.v1.SnapshotReason
-	20, // 32: crdtmesh.v1.WatchStateResponse.changes:type_name -> crdtmesh.v1.StateChange
-	1,  // 33: crdtmesh.v1.StateChange.kind:type_name -> crdtmesh.v1.StateChange.Kind
-	2,  // 34: crdtmesh.v1.StateChange.key:type_name -> crdtmesh.v1.StateKey
-	29, // 35: crdtmesh.v1.StateChange.value:type_name -> crdtmesh.v1.Value
-	29, // 36: crdtmesh.v1.StateChange.old_value:type_name -> crdtmesh.v1.Value
-	21, // 37: crdtmesh.v1.StateChange.set:type_name -> crdtmesh.v1.SetDifference
-	22, // 38: crdtmesh.v1.StateChange.map:type_name -> crdtmesh.v1.MapDifference
-	28, // 39: crdtmesh.v1.SetDifference.added:type_name -> crdtmesh.v1.Data
-	28, // 40: crdtmesh.v1.SetDifference.removed:type_name -> crdtmesh.v1.Data
-	23, // 41: crdtmesh.v1.MapDifference.keys:type_name -> crdtmesh.v1.KeyDifference
-	28, // 42: crdtmesh.v1.KeyDifference.old_value:type_name -> crdtmesh.v1.Data
-	28, // 43: crdtmesh.v1.KeyDifference.new_value:type_name -> crdtmesh.v1.Data
-	3,  // 44: crdtmesh.v1.State.Get:input_type -> crdtmesh.v1.GetStateRequest
-	5,  // 45: crdtmesh.v1.State.List:input_type -> crdtmesh.v1.ListStateRequest
-	9,  // 46: crdtmesh.v1.State.Update:input_type -> crdtmesh.v1.UpdateStateRequest
-	11, // 47: crdtmesh.v1.State.Delete:input_type -> crdtmesh.v1.DeleteStateRequest
-	13, // 48: crdtmesh.v1.State.CompareAndSet:input_type -> crdtmesh.v1.CompareAndSetRequest
-	14, // 49: crdtmesh.v1.State.Swap:input_type -> crdtmesh.v1.SwapRequest
-	16, // 50: crdtmesh.v1.State.AwaitLock:input_type -> crdtmesh.v1.AwaitLockRequest
-	18, // 51: crdtmesh.v1.State.Watch:input_type -> crdtmesh.v1.WatchStateRequest
-	24, // 52: crdtmesh.v1.State.FlushWatch:input_type -> crdtmesh.v1.FlushWatchRequest
-	4,  // 53: crdtmesh.v1.State.Get:output_type -> crdtmesh.v1.GetStateResponse
-	6,  // 54: crdtmesh.v1.State.List:output_type -> crdtmesh.v1.ListStateResponse
-	10, // 55: crdtmesh.v1.State.Update:output_type -> crdtmesh.v1.UpdateStateResponse
-	12, // 56: crdtmesh.v1.State.Delete:output_type -> crdtmesh.v1.DeleteStateResponse
-	15, // 57: crdtmesh.v1.State.CompareAndSet:output_type -> crdtmesh.v1.SwapResponse
-	15, // 58: crdtmesh.v1.State.Swap:output_type -> crdtmesh.v1.SwapResponse
-	17, // 59: crdtmesh.v1.State.AwaitLock:output_type -> crdtmesh.v1.AwaitLockResponse
-	19, // 60: crdtmesh.v1.State.Watch:output_type -> crdtmesh.v1.WatchStateResponse
-	25, // 61: crdtmesh.v1.State.FlushWatch:output_type -> crdtmesh.v1.FlushWatchResponse
-	53, // [53:62] is the sub-list for method output_type
-	44, // [44:53] is the sub-list for method input_type
-	44, // [44:44] is the sub-list for extension type_name
-	44, // [44:44] is the sub-list for extension extendee
-	0,  // [0:44] is the sub-list for field type_name
+	33, // 18: crdtmesh.v1.UpdateStateResponse.value:type_name -> crdtmesh.v1.Value
+	33, // 19: crdtmesh.v1.UpdateStateResponse.other_values:type_name -> crdtmesh.v1.Value
+	12, // 20: crdtmesh.v1.UpdateManyRequest.updates:type_name -> crdtmesh.v1.KeyUpdate
+	30, // 21: crdtmesh.v1.UpdateManyRequest.level:type_name -> crdtmesh.v1.Level
+	31, // 22: crdtmesh.v1.UpdateManyRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
+	34, // 23: crdtmesh.v1.KeyUpdate.mutations:type_name -> crdtmesh.v1.Mutations
+	14, // 24: crdtmesh.v1.UpdateManyResponse.results:type_name -> crdtmesh.v1.UpdateResult
+	35, // 25: crdtmesh.v1.UpdateResult.code:type_name -> crdtmesh.v1.ErrorCode
+	36, // 26: crdtmesh.v1.UpdateResult.outcome:type_name -> crdtmesh.v1.Outcome
+	2,  // 27: crdtmesh.v1.DeleteStateRequest.key:type_name -> crdtmesh.v1.StateKey
+	30, // 28: crdtmesh.v1.DeleteStateRequest.level:type_name -> crdtmesh.v1.Level
+	31, // 29: crdtmesh.v1.DeleteStateRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
+	2,  // 30: crdtmesh.v1.CompareAndSetRequest.key:type_name -> crdtmesh.v1.StateKey
+	32, // 31: crdtmesh.v1.CompareAndSetRequest.expected:type_name -> crdtmesh.v1.Data
+	32, // 32: crdtmesh.v1.CompareAndSetRequest.value:type_name -> crdtmesh.v1.Data
+	2,  // 33: crdtmesh.v1.SwapRequest.key:type_name -> crdtmesh.v1.StateKey
+	32, // 34: crdtmesh.v1.SwapRequest.value:type_name -> crdtmesh.v1.Data
+	32, // 35: crdtmesh.v1.SwapResponse.value:type_name -> crdtmesh.v1.Data
+	32, // 36: crdtmesh.v1.SwapResponse.previous:type_name -> crdtmesh.v1.Data
+	19, // 37: crdtmesh.v1.AwaitLockResponse.attempt:type_name -> crdtmesh.v1.SwapResponse
+	0,  // 38: crdtmesh.v1.WatchStateResponse.snapshot_begins:type_name -> crdtmesh.v1.SnapshotReason
+	24, // 39: crdtmesh.v1.WatchStateResponse.changes:type_name -> crdtmesh.v1.StateChange
+	1,  // 40: crdtmesh.v1.StateChange.kind:type_name -> crdtmesh.v1.StateChange.Kind
+	2,  // 41: crdtmesh.v1.StateChange.key:type_name -> crdtmesh.v1.StateKey
+	33, // 42: crdtmesh.v1.StateChange.value:type_name -> crdtmesh.v1.Value
+	33, // 43: crdtmesh.v1.StateChange.old_value:type_name -> crdtmesh.v1.Value
+	25, // 44: crdtmesh.v1.StateChange.set:type_name -> crdtmesh.v1.SetDifference
+	26, // 45: crdtmesh.v1.StateChange.map:type_name -> crdtmesh.v1.MapDifference
+	32, // 46: crdtmesh.v1.SetDifference.added:type_name -> crdtmesh.v1.Data
+	32, // 47: crdtmesh.v1.SetDifference.removed:type_name -> crdtmesh.v1.Data
+	27, // 48: crdtmesh.v1.MapDifference.keys:type_name -> crdtmesh.v1.KeyDifference
+	32, // 49: crdtmesh.v1.KeyDifference.old_value:type_name -> crdtmesh.v1.Data
+	32, // 50: crdtmesh.v1.KeyDifference.new_value:type_name -> crdtmesh.v1.Data
+	3,  // 51: crdtmesh.v1.State.Get:input_type -> crdtmesh.v1.GetStateRequest
+	5,  // 52: crdtmesh.v1.State.List:input_type -> crdtmesh.v1.ListStateRequest
+	9,  // 53: crdtmesh.v1.State.Update:input_type -> crdtmesh.v1.UpdateStateRequest
+	11, // 54: crdtmesh.v1.State.UpdateMany:input_type -> crdtmesh.v1.UpdateManyRequest
+	15, // 55: crdtmesh.v1.State.Delete:input_type -> crdtmesh.v1.DeleteStateRequest
+	17, // 56: crdtmesh.v1.State.CompareAndSet:input_type -> crdtmesh.v1.CompareAndSetRequest
+	18, // 57: crdtmesh.v1.State.Swap:input_type -> crdtmesh.v1.SwapRequest
+	20, // 58: crdtmesh.v1.State.AwaitLock:input_type -> crdtmesh.v1.AwaitLockRequest
+	22, // 59: crdtmesh.v1.State.Watch:input_type -> crdtmesh.v1.WatchStateRequest
+	28, // 60: crdtmesh.v1.State.FlushWatch:input_type -> crdtmesh.v1.FlushWatchRequest
+	4,  // 61: crdtmesh.v1.State.Get:output_type -> crdtmesh.v1.GetStateResponse
+	6,  // 62: crdtmesh.v1.State.List:output_type -> crdtmesh.v1.ListStateResponse
+	10, // 63: crdtmesh.v1.State.Update:output_type -> crdtmesh.v1.UpdateStateResponse
+	13, // 64: crdtmesh.v1.State.UpdateMany:output_type -> crdtmesh.v1.UpdateManyResponse
+	16, // 65: crdtmesh.v1.State.Delete:output_type -> crdtmesh.v1.DeleteStateResponse
+	19, // 66: crdtmesh.v1.State.CompareAndSet:output_type -> crdtmesh.v1.SwapResponse
+	19, // 67: crdtmesh.v1.State.Swap:output_type -> crdtmesh.v1.SwapResponse
+	21, // 68: crdtmesh.v1.State.AwaitLock:output_type -> crdtmesh.v1.AwaitLockResponse
+	23, // 69: crdtmesh.v1.State.Watch:output_type -> crdtmesh.v1.WatchStateResponse
+	29, // 70: crdtmesh.v1.State.FlushWatch:output_type -> crdtmesh.v1.FlushWatchResponse
+	61, // [61:71] is the sub-list for method output_type
+	51, // [51:61] is the sub-list for method input_type
+	51, // [51:51] is the sub-list for extension type_name
+	51, // [51:51] is the sub-list for extension extendee
+	0,  // [0:51] is the sub-list for field type_name
 }
 
 func init() { file_crdtmesh_v1_state_proto_init() }
@@ -2202,9 +2510,9 @@ func file_crdtmesh_v1_state_proto_init() {
 	file_crdtmesh_v1_values_proto_init()
 	file_crdtmesh_v1_state_proto_msgTypes[2].OneofWrappers = []any{}
 	file_crdtmesh_v1_state_proto_msgTypes[7].OneofWrappers = []any{}
-	file_crdtmesh_v1_state_proto_msgTypes[11].OneofWrappers = []any{}
-	file_crdtmesh_v1_state_proto_msgTypes[12].OneofWrappers = []any{}
-	file_crdtmesh_v1_state_proto_msgTypes[16].OneofWrappers = []any{
+	file_crdtmesh_v1_state_proto_msgTypes[15].OneofWrappers = []any{}
+	file_crdtmesh_v1_state_proto_msgTypes[16].OneofWrappers = []any{}
+	file_crdtmesh_v1_state_proto_msgTypes[20].OneofWrappers = []any{
 		(*WatchStateRequest_Key)(nil),
 		(*WatchStateRequest_Prefix)(nil),
 	}
@@ -2214,7 +2522,7 @@ func file_crdtmesh_v1_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_crdtmesh_v1_state_proto_rawDesc), len(file_crdtmesh_v1_state_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   24,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

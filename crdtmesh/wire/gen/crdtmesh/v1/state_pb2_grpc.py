@@ -49,6 +49,11 @@ class StateStub:
                 request_serializer=crdtmesh_dot_v1_dot_state__pb2.UpdateStateRequest.SerializeToString,
                 response_deserializer=crdtmesh_dot_v1_dot_state__pb2.UpdateStateResponse.FromString,
                 _registered_method=True)
+        self.UpdateMany = channel.unary_unary(
+                '/crdtmesh.v1.State/UpdateMany',
+                request_serializer=crdtmesh_dot_v1_dot_state__pb2.UpdateManyRequest.SerializeToString,
+                response_deserializer=crdtmesh_dot_v1_dot_state__pb2.UpdateManyResponse.FromString,
+                _registered_method=True)
         self.Delete = channel.unary_unary(
                 '/crdtmesh.v1.State/Delete',
                 request_serializer=crdtmesh_dot_v1_dot_state__pb2.DeleteStateRequest.SerializeToString,
@@ -103,6 +108,14 @@ class StateServicer:
         """Applies operations to one entry, or to several entries of one shard, atomically on every node. If the level is not
         reached by the deadline, the error is TIMEOUT with an unknown outcome: the update stays on this node and is
         replicated when possible.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def UpdateMany(self, request, context):
+        """Applies independent updates to at most 1,000 entries, and returns a result for each. The request is not atomic: an
+        update that fails leaves the others applied. It is the quick way to insert many rows of a table.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -175,6 +188,11 @@ def add_StateServicer_to_server(servicer, server):
                     servicer.Update,
                     request_deserializer=crdtmesh_dot_v1_dot_state__pb2.UpdateStateRequest.FromString,
                     response_serializer=crdtmesh_dot_v1_dot_state__pb2.UpdateStateResponse.SerializeToString,
+            ),
+            'UpdateMany': grpc.unary_unary_rpc_method_handler(
+                    servicer.UpdateMany,
+                    request_deserializer=crdtmesh_dot_v1_dot_state__pb2.UpdateManyRequest.FromString,
+                    response_serializer=crdtmesh_dot_v1_dot_state__pb2.UpdateManyResponse.SerializeToString,
             ),
             'Delete': grpc.unary_unary_rpc_method_handler(
                     servicer.Delete,
@@ -288,6 +306,33 @@ class State:
             '/crdtmesh.v1.State/Update',
             crdtmesh_dot_v1_dot_state__pb2.UpdateStateRequest.SerializeToString,
             crdtmesh_dot_v1_dot_state__pb2.UpdateStateResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def UpdateMany(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/crdtmesh.v1.State/UpdateMany',
+            crdtmesh_dot_v1_dot_state__pb2.UpdateManyRequest.SerializeToString,
+            crdtmesh_dot_v1_dot_state__pb2.UpdateManyResponse.FromString,
             options,
             channel_credentials,
             insecure,

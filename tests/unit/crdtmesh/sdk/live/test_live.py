@@ -140,8 +140,10 @@ def test_live_types_are_named_as_their_data_types(name: str) -> None:
     assert name == live_type(name).type_name == live_type(name).__name__ == registry.get(name).name
 
 
-def test_every_data_type_has_a_live_object() -> None:
-    assert sorted(registry.names()) == sorted(LIVE_TYPES)
+def test_every_data_type_but_row_has_a_live_object() -> None:
+    assert sorted(registry.names()) == sorted([*LIVE_TYPES, "Row"])
+    with pytest.raises(DefinitionError, match="belongs to a table"):
+        live_type("Row")
 
 
 def test_only_a_multi_value_register_supports_resolve() -> None:

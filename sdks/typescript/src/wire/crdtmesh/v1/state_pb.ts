@@ -6,7 +6,7 @@
 
 import type { GenEnum, GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
 import { enumDesc, fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
-import type { Data, Level, LevelOptions, Mutations, Value } from "./values_pb.js";
+import type { Data, ErrorCode, Level, LevelOptions, Mutations, Outcome, Value } from "./values_pb.js";
 import { file_crdtmesh_v1_values } from "./values_pb.js";
 import type { Message } from "@bufbuild/protobuf";
 
@@ -14,7 +14,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file crdtmesh/v1/state.proto.
  */
 export const file_crdtmesh_v1_state: GenFile = /*@__PURE__*/
-  fileDesc("ChdjcmR0bWVzaC92MS9zdGF0ZS5wcm90bxILY3JkdG1lc2gudjEiNQoIU3RhdGVLZXkSDgoGc3lzdGVtGAEgASgJEgsKA2tleRgCIAEoCRIMCgR0eXBlGAMgASgJItIBCg9HZXRTdGF0ZVJlcXVlc3QSIgoDa2V5GAEgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSIQoFbGV2ZWwYAiABKA4yEi5jcmR0bWVzaC52MS5MZXZlbBIwCg1sZXZlbF9vcHRpb25zGAMgASgLMhkuY3JkdG1lc2gudjEuTGV2ZWxPcHRpb25zEg0KBWFmdGVyGAQgAygJEhUKDXdpdGhvdXRfdG9rZW4YBSABKAgSIAoFcGFydHMYBiADKAsyES5jcmR0bWVzaC52MS5EYXRhIqUBChBHZXRTdGF0ZVJlc3BvbnNlEg0KBWZvdW5kGAEgASgIEiIKA2tleRgCIAEoCzIVLmNyZHRtZXNoLnYxLlN0YXRlS2V5EiEKBXZhbHVlGAMgASgLMhIuY3JkdG1lc2gudjEuVmFsdWUSDQoFdG9rZW4YBCABKAkSGgoNZXhwaXJlc19hdF9tcxgFIAEoBEgAiAEBQhAKDl9leHBpcmVzX2F0X21zIsEBChBMaXN0U3RhdGVSZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCRIOCgZwcmVmaXgYAiABKAkSEQoJcGFnZV9zaXplGAMgASgNEhIKCnBhZ2VfdG9rZW4YBCABKAkSIQoFbGV2ZWwYBSABKA4yEi5jcmR0bWVzaC52MS5MZXZlbBIwCg1sZXZlbF9vcHRpb25zGAYgASgLMhkuY3JkdG1lc2gudjEuTGV2ZWxPcHRpb25zEhEKCXRlbXBsYXRlcxgHIAMoCSJWChFMaXN0U3RhdGVSZXNwb25zZRIoCgdlbnRyaWVzGAEgAygLMhcuY3JkdG1lc2gudjEuU3RhdGVFbnRyeRIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkiUwoKU3RhdGVFbnRyeRIiCgNrZXkYASABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRIhCgV2YWx1ZRgCIAEoCzISLmNyZHRtZXNoLnYxLlZhbHVlIlwKC0VudHJ5VXBkYXRlEiIKA2tleRgBIAEoCzIVLmNyZHRtZXNoLnYxLlN0YXRlS2V5EikKCW11dGF0aW9ucxgCIAEoCzIWLmNyZHRtZXNoLnYxLk11dGF0aW9ucyLGAgoSVXBkYXRlU3RhdGVSZXF1ZXN0EiIKA2tleRgBIAEoCzIVLmNyZHRtZXNoLnYxLlN0YXRlS2V5EikKCW11dGF0aW9ucxgCIAEoCzIWLmNyZHRtZXNoLnYxLk11dGF0aW9ucxIhCgVsZXZlbBgDIAEoDjISLmNyZHRtZXNoLnYxLkxldmVsEjAKDWxldmVsX29wdGlvbnMYBCABKAsyGS5jcmR0bWVzaC52MS5MZXZlbE9wdGlvbnMSKAoGb3RoZXJzGAUgAygLMhguY3JkdG1lc2gudjEuRW50cnlVcGRhdGUSFAoMb3BlcmF0aW9uX2lkGAYgASgJEhMKBnR0bF9tcxgHIAEoBEgAiAEBEhUKDXdpdGhvdXRfdG9rZW4YCCABKAgSFQoNd2l0aG91dF92YWx1ZRgJIAEoCEIJCgdfdHRsX21zIoIBChNVcGRhdGVTdGF0ZVJlc3BvbnNlEg8KB2NoYW5nZWQYASABKAgSIQoFdmFsdWUYAiABKAsyEi5jcmR0bWVzaC52MS5WYWx1ZRIoCgxvdGhlcl92YWx1ZXMYAyADKAsyEi5jcmR0bWVzaC52MS5WYWx1ZRINCgV0b2tlbhgEIAEoCSKkAQoSRGVsZXRlU3RhdGVSZXF1ZXN0EiIKA2tleRgBIAEoCzIVLmNyZHRtZXNoLnYxLlN0YXRlS2V5EiEKBWxldmVsGAIgASgOMhIuY3JkdG1lc2gudjEuTGV2ZWwSMAoNbGV2ZWxfb3B0aW9ucxgDIAEoCzIZLmNyZHRtZXNoLnYxLkxldmVsT3B0aW9ucxIVCg13aXRob3V0X3Rva2VuGAQgASgIIjMKE0RlbGV0ZVN0YXRlUmVzcG9uc2USDQoFZm91bmQYASABKAgSDQoFdG9rZW4YAiABKAkizgEKFENvbXBhcmVBbmRTZXRSZXF1ZXN0EiIKA2tleRgBIAEoCzIVLmNyZHRtZXNoLnYxLlN0YXRlS2V5EiMKCGV4cGVjdGVkGAIgASgLMhEuY3JkdG1lc2gudjEuRGF0YRIgCgV2YWx1ZRgDIAEoCzIRLmNyZHRtZXNoLnYxLkRhdGESEwoGdHRsX21zGAQgASgESACIAQESFAoMb3BlcmF0aW9uX2lkGAUgASgJEhUKDXdpdGhvdXRfdG9rZW4YBiABKAhCCQoHX3R0bF9tcyKgAQoLU3dhcFJlcXVlc3QSIgoDa2V5GAEgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSIAoFdmFsdWUYAiABKAsyES5jcmR0bWVzaC52MS5EYXRhEhMKBnR0bF9tcxgDIAEoBEgAiAEBEhQKDG9wZXJhdGlvbl9pZBgEIAEoCRIVCg13aXRob3V0X3Rva2VuGAUgASgIQgkKB190dGxfbXMihgEKDFN3YXBSZXNwb25zZRIPCgdhcHBsaWVkGAEgASgIEiAKBXZhbHVlGAIgASgLMhEuY3JkdG1lc2gudjEuRGF0YRIjCghwcmV2aW91cxgDIAEoCzIRLmNyZHRtZXNoLnYxLkRhdGESDwoHdmVyc2lvbhgEIAEoBBINCgV0b2tlbhgFIAEoCSJxChBBd2FpdExvY2tSZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCRIMCgRuYW1lGAIgASgJEg4KBmhvbGRlchgDIAEoCRIOCgZ0aWNrZXQYBCABKAkSDwoHd2FpdF9tcxgFIAEoDRIOCgZ0dGxfbXMYBiABKAQiTwoRQXdhaXRMb2NrUmVzcG9uc2USKgoHYXR0ZW1wdBgBIAEoCzIZLmNyZHRtZXNoLnYxLlN3YXBSZXNwb25zZRIOCgZ0aWNrZXQYAiABKAkixgEKEVdhdGNoU3RhdGVSZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCRINCgNrZXkYAiABKAlIABIQCgZwcmVmaXgYAyABKAlIABIMCgR0eXBlGAQgASgJEhgKC2ludGVydmFsX21zGAUgASgNSAGIAQESFAoMcmVzdW1lX3Rva2VuGAYgASgJEg4KBmxhdGVzdBgHIAEoCBIVCg13aG9sZV91cGRhdGVzGAggASgIQgsKCXNlbGVjdGlvbkIOCgxfaW50ZXJ2YWxfbXMiyAEKEldhdGNoU3RhdGVSZXNwb25zZRI0Cg9zbmFwc2hvdF9iZWdpbnMYASABKA4yGy5jcmR0bWVzaC52MS5TbmFwc2hvdFJlYXNvbhIpCgdjaGFuZ2VzGAIgAygLMhguY3JkdG1lc2gudjEuU3RhdGVDaGFuZ2USGQoRc25hcHNob3RfY29tcGxldGUYAyABKAgSFAoMcmVzdW1lX3Rva2VuGAQgASgJEhEKCWNvbnRpbnVlcxgGIAEoCEoECAUQBlIHd2FybmluZyLsAgoLU3RhdGVDaGFuZ2USKwoEa2luZBgBIAEoDjIdLmNyZHRtZXNoLnYxLlN0YXRlQ2hhbmdlLktpbmQSIgoDa2V5GAIgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSIQoFdmFsdWUYAyABKAsyEi5jcmR0bWVzaC52MS5WYWx1ZRIlCglvbGRfdmFsdWUYBCABKAsyEi5jcmR0bWVzaC52MS5WYWx1ZRInCgNzZXQYBSABKAsyGi5jcmR0bWVzaC52MS5TZXREaWZmZXJlbmNlEicKA21hcBgGIAEoCzIaLmNyZHRtZXNoLnYxLk1hcERpZmZlcmVuY2USDgoGbGFnZ2VkGAcgASgIEg8KB2V4cGlyZWQYCCABKAgiTwoES2luZBIUChBLSU5EX1VOU1BFQ0lGSUVEEAASCwoHUFJFU0VOVBABEgoKBkFCU0VOVBACEgsKB0NIQU5HRUQQAxILCgdERUxFVEVEEAQiVQoNU2V0RGlmZmVyZW5jZRIgCgVhZGRlZBgBIAMoCzIRLmNyZHRtZXNoLnYxLkRhdGESIgoHcmVtb3ZlZBgCIAMoCzIRLmNyZHRtZXNoLnYxLkRhdGEiOQoNTWFwRGlmZmVyZW5jZRIoCgRrZXlzGAEgAygLMhouY3JkdG1lc2gudjEuS2V5RGlmZmVyZW5jZSJoCg1LZXlEaWZmZXJlbmNlEgsKA2tleRgBIAEoCRIkCglvbGRfdmFsdWUYAiABKAsyES5jcmR0bWVzaC52MS5EYXRhEiQKCW5ld192YWx1ZRgDIAEoCzIRLmNyZHRtZXNoLnYxLkRhdGEiKQoRRmx1c2hXYXRjaFJlcXVlc3QSFAoMcmVzdW1lX3Rva2VuGAEgASgJIjUKEkZsdXNoV2F0Y2hSZXNwb25zZRINCgVmb3VuZBgBIAEoCBIQCghtZXNzYWdlcxgCIAEoBCqEAQoOU25hcHNob3RSZWFzb24SEQoNU05BUFNIT1RfTk9ORRAAEhIKDlNOQVBTSE9UX0ZJUlNUEAESFwoTU05BUFNIT1RfT1RIRVJfTk9ERRACEhQKEFNOQVBTSE9UX0VYUElSRUQQAxIcChhTTkFQU0hPVF9PVEhFUl9TRUxFQ1RJT04QBDKfBQoFU3RhdGUSQgoDR2V0EhwuY3JkdG1lc2gudjEuR2V0U3RhdGVSZXF1ZXN0Gh0uY3JkdG1lc2gudjEuR2V0U3RhdGVSZXNwb25zZRJFCgRMaXN0Eh0uY3JkdG1lc2gudjEuTGlzdFN0YXRlUmVxdWVzdBoeLmNyZHRtZXNoLnYxLkxpc3RTdGF0ZVJlc3BvbnNlEksKBlVwZGF0ZRIfLmNyZHRtZXNoLnYxLlVwZGF0ZVN0YXRlUmVxdWVzdBogLmNyZHRtZXNoLnYxLlVwZGF0ZVN0YXRlUmVzcG9uc2USSwoGRGVsZXRlEh8uY3JkdG1lc2gudjEuRGVsZXRlU3RhdGVSZXF1ZXN0GiAuY3JkdG1lc2gudjEuRGVsZXRlU3RhdGVSZXNwb25zZRJNCg1Db21wYXJlQW5kU2V0EiEuY3JkdG1lc2gudjEuQ29tcGFyZUFuZFNldFJlcXVlc3QaGS5jcmR0bWVzaC52MS5Td2FwUmVzcG9uc2USOwoEU3dhcBIYLmNyZHRtZXNoLnYxLlN3YXBSZXF1ZXN0GhkuY3JkdG1lc2gudjEuU3dhcFJlc3BvbnNlEkoKCUF3YWl0TG9jaxIdLmNyZHRtZXNoLnYxLkF3YWl0TG9ja1JlcXVlc3QaHi5jcmR0bWVzaC52MS5Bd2FpdExvY2tSZXNwb25zZRJKCgVXYXRjaBIeLmNyZHRtZXNoLnYxLldhdGNoU3RhdGVSZXF1ZXN0Gh8uY3JkdG1lc2gudjEuV2F0Y2hTdGF0ZVJlc3BvbnNlMAESTQoKRmx1c2hXYXRjaBIeLmNyZHRtZXNoLnYxLkZsdXNoV2F0Y2hSZXF1ZXN0Gh8uY3JkdG1lc2gudjEuRmx1c2hXYXRjaFJlc3BvbnNlYgZwcm90bzM", [file_crdtmesh_v1_values]);
+  fileDesc("ChdjcmR0bWVzaC92MS9zdGF0ZS5wcm90bxILY3JkdG1lc2gudjEiNQoIU3RhdGVLZXkSDgoGc3lzdGVtGAEgASgJEgsKA2tleRgCIAEoCRIMCgR0eXBlGAMgASgJItIBCg9HZXRTdGF0ZVJlcXVlc3QSIgoDa2V5GAEgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSIQoFbGV2ZWwYAiABKA4yEi5jcmR0bWVzaC52MS5MZXZlbBIwCg1sZXZlbF9vcHRpb25zGAMgASgLMhkuY3JkdG1lc2gudjEuTGV2ZWxPcHRpb25zEg0KBWFmdGVyGAQgAygJEhUKDXdpdGhvdXRfdG9rZW4YBSABKAgSIAoFcGFydHMYBiADKAsyES5jcmR0bWVzaC52MS5EYXRhIqUBChBHZXRTdGF0ZVJlc3BvbnNlEg0KBWZvdW5kGAEgASgIEiIKA2tleRgCIAEoCzIVLmNyZHRtZXNoLnYxLlN0YXRlS2V5EiEKBXZhbHVlGAMgASgLMhIuY3JkdG1lc2gudjEuVmFsdWUSDQoFdG9rZW4YBCABKAkSGgoNZXhwaXJlc19hdF9tcxgFIAEoBEgAiAEBQhAKDl9leHBpcmVzX2F0X21zIsEBChBMaXN0U3RhdGVSZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCRIOCgZwcmVmaXgYAiABKAkSEQoJcGFnZV9zaXplGAMgASgNEhIKCnBhZ2VfdG9rZW4YBCABKAkSIQoFbGV2ZWwYBSABKA4yEi5jcmR0bWVzaC52MS5MZXZlbBIwCg1sZXZlbF9vcHRpb25zGAYgASgLMhkuY3JkdG1lc2gudjEuTGV2ZWxPcHRpb25zEhEKCXRlbXBsYXRlcxgHIAMoCSJWChFMaXN0U3RhdGVSZXNwb25zZRIoCgdlbnRyaWVzGAEgAygLMhcuY3JkdG1lc2gudjEuU3RhdGVFbnRyeRIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkiUwoKU3RhdGVFbnRyeRIiCgNrZXkYASABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRIhCgV2YWx1ZRgCIAEoCzISLmNyZHRtZXNoLnYxLlZhbHVlIlwKC0VudHJ5VXBkYXRlEiIKA2tleRgBIAEoCzIVLmNyZHRtZXNoLnYxLlN0YXRlS2V5EikKCW11dGF0aW9ucxgCIAEoCzIWLmNyZHRtZXNoLnYxLk11dGF0aW9ucyLGAgoSVXBkYXRlU3RhdGVSZXF1ZXN0EiIKA2tleRgBIAEoCzIVLmNyZHRtZXNoLnYxLlN0YXRlS2V5EikKCW11dGF0aW9ucxgCIAEoCzIWLmNyZHRtZXNoLnYxLk11dGF0aW9ucxIhCgVsZXZlbBgDIAEoDjISLmNyZHRtZXNoLnYxLkxldmVsEjAKDWxldmVsX29wdGlvbnMYBCABKAsyGS5jcmR0bWVzaC52MS5MZXZlbE9wdGlvbnMSKAoGb3RoZXJzGAUgAygLMhguY3JkdG1lc2gudjEuRW50cnlVcGRhdGUSFAoMb3BlcmF0aW9uX2lkGAYgASgJEhMKBnR0bF9tcxgHIAEoBEgAiAEBEhUKDXdpdGhvdXRfdG9rZW4YCCABKAgSFQoNd2l0aG91dF92YWx1ZRgJIAEoCEIJCgdfdHRsX21zIoIBChNVcGRhdGVTdGF0ZVJlc3BvbnNlEg8KB2NoYW5nZWQYASABKAgSIQoFdmFsdWUYAiABKAsyEi5jcmR0bWVzaC52MS5WYWx1ZRIoCgxvdGhlcl92YWx1ZXMYAyADKAsyEi5jcmR0bWVzaC52MS5WYWx1ZRINCgV0b2tlbhgEIAEoCSK4AQoRVXBkYXRlTWFueVJlcXVlc3QSDgoGc3lzdGVtGAEgASgJEicKB3VwZGF0ZXMYAiADKAsyFi5jcmR0bWVzaC52MS5LZXlVcGRhdGUSIQoFbGV2ZWwYAyABKA4yEi5jcmR0bWVzaC52MS5MZXZlbBIwCg1sZXZlbF9vcHRpb25zGAQgASgLMhkuY3JkdG1lc2gudjEuTGV2ZWxPcHRpb25zEhUKDXdpdGhvdXRfdG9rZW4YBSABKAgiUQoJS2V5VXBkYXRlEgsKA2tleRgBIAEoCRIMCgR0eXBlGAIgASgJEikKCW11dGF0aW9ucxgDIAEoCzIWLmNyZHRtZXNoLnYxLk11dGF0aW9ucyJQChJVcGRhdGVNYW55UmVzcG9uc2USKgoHcmVzdWx0cxgBIAMoCzIZLmNyZHRtZXNoLnYxLlVwZGF0ZVJlc3VsdBIOCgZ0b2tlbnMYAiADKAkijgEKDFVwZGF0ZVJlc3VsdBIPCgdjaGFuZ2VkGAEgASgIEiQKBGNvZGUYAiABKA4yFi5jcmR0bWVzaC52MS5FcnJvckNvZGUSJQoHb3V0Y29tZRgDIAEoDjIULmNyZHRtZXNoLnYxLk91dGNvbWUSDwoHbWVzc2FnZRgEIAEoCRIPCgdyZWZ1c2FsGAUgASgJIqQBChJEZWxldGVTdGF0ZVJlcXVlc3QSIgoDa2V5GAEgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSIQoFbGV2ZWwYAiABKA4yEi5jcmR0bWVzaC52MS5MZXZlbBIwCg1sZXZlbF9vcHRpb25zGAMgASgLMhkuY3JkdG1lc2gudjEuTGV2ZWxPcHRpb25zEhUKDXdpdGhvdXRfdG9rZW4YBCABKAgiMwoTRGVsZXRlU3RhdGVSZXNwb25zZRINCgVmb3VuZBgBIAEoCBINCgV0b2tlbhgCIAEoCSLOAQoUQ29tcGFyZUFuZFNldFJlcXVlc3QSIgoDa2V5GAEgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSIwoIZXhwZWN0ZWQYAiABKAsyES5jcmR0bWVzaC52MS5EYXRhEiAKBXZhbHVlGAMgASgLMhEuY3JkdG1lc2gudjEuRGF0YRITCgZ0dGxfbXMYBCABKARIAIgBARIUCgxvcGVyYXRpb25faWQYBSABKAkSFQoNd2l0aG91dF90b2tlbhgGIAEoCEIJCgdfdHRsX21zIqABCgtTd2FwUmVxdWVzdBIiCgNrZXkYASABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRIgCgV2YWx1ZRgCIAEoCzIRLmNyZHRtZXNoLnYxLkRhdGESEwoGdHRsX21zGAMgASgESACIAQESFAoMb3BlcmF0aW9uX2lkGAQgASgJEhUKDXdpdGhvdXRfdG9rZW4YBSABKAhCCQoHX3R0bF9tcyKGAQoMU3dhcFJlc3BvbnNlEg8KB2FwcGxpZWQYASABKAgSIAoFdmFsdWUYAiABKAsyES5jcmR0bWVzaC52MS5EYXRhEiMKCHByZXZpb3VzGAMgASgLMhEuY3JkdG1lc2gudjEuRGF0YRIPCgd2ZXJzaW9uGAQgASgEEg0KBXRva2VuGAUgASgJInEKEEF3YWl0TG9ja1JlcXVlc3QSDgoGc3lzdGVtGAEgASgJEgwKBG5hbWUYAiABKAkSDgoGaG9sZGVyGAMgASgJEg4KBnRpY2tldBgEIAEoCRIPCgd3YWl0X21zGAUgASgNEg4KBnR0bF9tcxgGIAEoBCJPChFBd2FpdExvY2tSZXNwb25zZRIqCgdhdHRlbXB0GAEgASgLMhkuY3JkdG1lc2gudjEuU3dhcFJlc3BvbnNlEg4KBnRpY2tldBgCIAEoCSLGAQoRV2F0Y2hTdGF0ZVJlcXVlc3QSDgoGc3lzdGVtGAEgASgJEg0KA2tleRgCIAEoCUgAEhAKBnByZWZpeBgDIAEoCUgAEgwKBHR5cGUYBCABKAkSGAoLaW50ZXJ2YWxfbXMYBSABKA1IAYgBARIUCgxyZXN1bWVfdG9rZW4YBiABKAkSDgoGbGF0ZXN0GAcgASgIEhUKDXdob2xlX3VwZGF0ZXMYCCABKAhCCwoJc2VsZWN0aW9uQg4KDF9pbnRlcnZhbF9tcyLIAQoSV2F0Y2hTdGF0ZVJlc3BvbnNlEjQKD3NuYXBzaG90X2JlZ2lucxgBIAEoDjIbLmNyZHRtZXNoLnYxLlNuYXBzaG90UmVhc29uEikKB2NoYW5nZXMYAiADKAsyGC5jcmR0bWVzaC52MS5TdGF0ZUNoYW5nZRIZChFzbmFwc2hvdF9jb21wbGV0ZRgDIAEoCBIUCgxyZXN1bWVfdG9rZW4YBCABKAkSEQoJY29udGludWVzGAYgASgISgQIBRAGUgd3YXJuaW5nIuwCCgtTdGF0ZUNoYW5nZRIrCgRraW5kGAEgASgOMh0uY3JkdG1lc2gudjEuU3RhdGVDaGFuZ2UuS2luZBIiCgNrZXkYAiABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRIhCgV2YWx1ZRgDIAEoCzISLmNyZHRtZXNoLnYxLlZhbHVlEiUKCW9sZF92YWx1ZRgEIAEoCzISLmNyZHRtZXNoLnYxLlZhbHVlEicKA3NldBgFIAEoCzIaLmNyZHRtZXNoLnYxLlNldERpZmZlcmVuY2USJwoDbWFwGAYgASgLMhouY3JkdG1lc2gudjEuTWFwRGlmZmVyZW5jZRIOCgZsYWdnZWQYByABKAgSDwoHZXhwaXJlZBgIIAEoCCJPCgRLaW5kEhQKEEtJTkRfVU5TUEVDSUZJRUQQABILCgdQUkVTRU5UEAESCgoGQUJTRU5UEAISCwoHQ0hBTkdFRBADEgsKB0RFTEVURUQQBCJVCg1TZXREaWZmZXJlbmNlEiAKBWFkZGVkGAEgAygLMhEuY3JkdG1lc2gudjEuRGF0YRIiCgdyZW1vdmVkGAIgAygLMhEuY3JkdG1lc2gudjEuRGF0YSI5Cg1NYXBEaWZmZXJlbmNlEigKBGtleXMYASADKAsyGi5jcmR0bWVzaC52MS5LZXlEaWZmZXJlbmNlImgKDUtleURpZmZlcmVuY2USCwoDa2V5GAEgASgJEiQKCW9sZF92YWx1ZRgCIAEoCzIRLmNyZHRtZXNoLnYxLkRhdGESJAoJbmV3X3ZhbHVlGAMgASgLMhEuY3JkdG1lc2gudjEuRGF0YSIpChFGbHVzaFdhdGNoUmVxdWVzdBIUCgxyZXN1bWVfdG9rZW4YASABKAkiNQoSRmx1c2hXYXRjaFJlc3BvbnNlEg0KBWZvdW5kGAEgASgIEhAKCG1lc3NhZ2VzGAIgASgEKoQBCg5TbmFwc2hvdFJlYXNvbhIRCg1TTkFQU0hPVF9OT05FEAASEgoOU05BUFNIT1RfRklSU1QQARIXChNTTkFQU0hPVF9PVEhFUl9OT0RFEAISFAoQU05BUFNIT1RfRVhQSVJFRBADEhwKGFNOQVBTSE9UX09USEVSX1NFTEVDVElPThAEMu4FCgVTdGF0ZRJCCgNHZXQSHC5jcmR0bWVzaC52MS5HZXRTdGF0ZVJlcXVlc3QaHS5jcmR0bWVzaC52MS5HZXRTdGF0ZVJlc3BvbnNlEkUKBExpc3QSHS5jcmR0bWVzaC52MS5MaXN0U3RhdGVSZXF1ZXN0Gh4uY3JkdG1lc2gudjEuTGlzdFN0YXRlUmVzcG9uc2USSwoGVXBkYXRlEh8uY3JkdG1lc2gudjEuVXBkYXRlU3RhdGVSZXF1ZXN0GiAuY3JkdG1lc2gudjEuVXBkYXRlU3RhdGVSZXNwb25zZRJNCgpVcGRhdGVNYW55Eh4uY3JkdG1lc2gudjEuVXBkYXRlTWFueVJlcXVlc3QaHy5jcmR0bWVzaC52MS5VcGRhdGVNYW55UmVzcG9uc2USSwoGRGVsZXRlEh8uY3JkdG1lc2gudjEuRGVsZXRlU3RhdGVSZXF1ZXN0GiAuY3JkdG1lc2gudjEuRGVsZXRlU3RhdGVSZXNwb25zZRJNCg1Db21wYXJlQW5kU2V0EiEuY3JkdG1lc2gudjEuQ29tcGFyZUFuZFNldFJlcXVlc3QaGS5jcmR0bWVzaC52MS5Td2FwUmVzcG9uc2USOwoEU3dhcBIYLmNyZHRtZXNoLnYxLlN3YXBSZXF1ZXN0GhkuY3JkdG1lc2gudjEuU3dhcFJlc3BvbnNlEkoKCUF3YWl0TG9jaxIdLmNyZHRtZXNoLnYxLkF3YWl0TG9ja1JlcXVlc3QaHi5jcmR0bWVzaC52MS5Bd2FpdExvY2tSZXNwb25zZRJKCgVXYXRjaBIeLmNyZHRtZXNoLnYxLldhdGNoU3RhdGVSZXF1ZXN0Gh8uY3JkdG1lc2gudjEuV2F0Y2hTdGF0ZVJlc3BvbnNlMAESTQoKRmx1c2hXYXRjaBIeLmNyZHRtZXNoLnYxLkZsdXNoV2F0Y2hSZXF1ZXN0Gh8uY3JkdG1lc2gudjEuRmx1c2hXYXRjaFJlc3BvbnNlYgZwcm90bzM", [file_crdtmesh_v1_values]);
 
 /**
  * All three fields identify an entry, because the same key may exist with two types.
@@ -380,6 +380,145 @@ export const UpdateStateResponseSchema: GenMessage<UpdateStateResponse> = /*@__P
   messageDesc(file_crdtmesh_v1_state, 8);
 
 /**
+ * @generated from message crdtmesh.v1.UpdateManyRequest
+ */
+export type UpdateManyRequest = Message<"crdtmesh.v1.UpdateManyRequest"> & {
+  /**
+   * @generated from field: string system = 1;
+   */
+  system: string;
+
+  /**
+   * Each entry may be listed once.
+   *
+   * @generated from field: repeated crdtmesh.v1.KeyUpdate updates = 2;
+   */
+  updates: KeyUpdate[];
+
+  /**
+   * @generated from field: crdtmesh.v1.Level level = 3;
+   */
+  level: Level;
+
+  /**
+   * @generated from field: crdtmesh.v1.LevelOptions level_options = 4;
+   */
+  levelOptions?: LevelOptions | undefined;
+
+  /**
+   * As in GetStateRequest.
+   *
+   * @generated from field: bool without_token = 5;
+   */
+  withoutToken: boolean;
+};
+
+/**
+ * Describes the message crdtmesh.v1.UpdateManyRequest.
+ * Use `create(UpdateManyRequestSchema)` to create a new message.
+ */
+export const UpdateManyRequestSchema: GenMessage<UpdateManyRequest> = /*@__PURE__*/
+  messageDesc(file_crdtmesh_v1_state, 9);
+
+/**
+ * @generated from message crdtmesh.v1.KeyUpdate
+ */
+export type KeyUpdate = Message<"crdtmesh.v1.KeyUpdate"> & {
+  /**
+   * The key of a table's row is the table's name, the character U+001F, and the row's key as text.
+   *
+   * @generated from field: string key = 1;
+   */
+  key: string;
+
+  /**
+   * @generated from field: string type = 2;
+   */
+  type: string;
+
+  /**
+   * @generated from field: crdtmesh.v1.Mutations mutations = 3;
+   */
+  mutations?: Mutations | undefined;
+};
+
+/**
+ * Describes the message crdtmesh.v1.KeyUpdate.
+ * Use `create(KeyUpdateSchema)` to create a new message.
+ */
+export const KeyUpdateSchema: GenMessage<KeyUpdate> = /*@__PURE__*/
+  messageDesc(file_crdtmesh_v1_state, 10);
+
+/**
+ * @generated from message crdtmesh.v1.UpdateManyResponse
+ */
+export type UpdateManyResponse = Message<"crdtmesh.v1.UpdateManyResponse"> & {
+  /**
+   * In the order of the updates.
+   *
+   * @generated from field: repeated crdtmesh.v1.UpdateResult results = 1;
+   */
+  results: UpdateResult[];
+
+  /**
+   * A session token for each shard of the entries; see GetStateResponse.
+   *
+   * @generated from field: repeated string tokens = 2;
+   */
+  tokens: string[];
+};
+
+/**
+ * Describes the message crdtmesh.v1.UpdateManyResponse.
+ * Use `create(UpdateManyResponseSchema)` to create a new message.
+ */
+export const UpdateManyResponseSchema: GenMessage<UpdateManyResponse> = /*@__PURE__*/
+  messageDesc(file_crdtmesh_v1_state, 11);
+
+/**
+ * @generated from message crdtmesh.v1.UpdateResult
+ */
+export type UpdateResult = Message<"crdtmesh.v1.UpdateResult"> & {
+  /**
+   * False if the operations had no effect, or failed.
+   *
+   * @generated from field: bool changed = 1;
+   */
+  changed: boolean;
+
+  /**
+   * This and the following fields are set only if the update failed.
+   *
+   * @generated from field: crdtmesh.v1.ErrorCode code = 2;
+   */
+  code: ErrorCode;
+
+  /**
+   * @generated from field: crdtmesh.v1.Outcome outcome = 3;
+   */
+  outcome: Outcome;
+
+  /**
+   * @generated from field: string message = 4;
+   */
+  message: string;
+
+  /**
+   * The reason and the values of a refusal, as JSON, such as that of a BoundedCounter; otherwise empty.
+   *
+   * @generated from field: string refusal = 5;
+   */
+  refusal: string;
+};
+
+/**
+ * Describes the message crdtmesh.v1.UpdateResult.
+ * Use `create(UpdateResultSchema)` to create a new message.
+ */
+export const UpdateResultSchema: GenMessage<UpdateResult> = /*@__PURE__*/
+  messageDesc(file_crdtmesh_v1_state, 12);
+
+/**
  * @generated from message crdtmesh.v1.DeleteStateRequest
  */
 export type DeleteStateRequest = Message<"crdtmesh.v1.DeleteStateRequest"> & {
@@ -413,7 +552,7 @@ export type DeleteStateRequest = Message<"crdtmesh.v1.DeleteStateRequest"> & {
  * Use `create(DeleteStateRequestSchema)` to create a new message.
  */
 export const DeleteStateRequestSchema: GenMessage<DeleteStateRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 9);
+  messageDesc(file_crdtmesh_v1_state, 13);
 
 /**
  * @generated from message crdtmesh.v1.DeleteStateResponse
@@ -439,7 +578,7 @@ export type DeleteStateResponse = Message<"crdtmesh.v1.DeleteStateResponse"> & {
  * Use `create(DeleteStateResponseSchema)` to create a new message.
  */
 export const DeleteStateResponseSchema: GenMessage<DeleteStateResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 10);
+  messageDesc(file_crdtmesh_v1_state, 14);
 
 /**
  * @generated from message crdtmesh.v1.CompareAndSetRequest
@@ -496,7 +635,7 @@ export type CompareAndSetRequest = Message<"crdtmesh.v1.CompareAndSetRequest"> &
  * Use `create(CompareAndSetRequestSchema)` to create a new message.
  */
 export const CompareAndSetRequestSchema: GenMessage<CompareAndSetRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 11);
+  messageDesc(file_crdtmesh_v1_state, 15);
 
 /**
  * @generated from message crdtmesh.v1.SwapRequest
@@ -535,7 +674,7 @@ export type SwapRequest = Message<"crdtmesh.v1.SwapRequest"> & {
  * Use `create(SwapRequestSchema)` to create a new message.
  */
 export const SwapRequestSchema: GenMessage<SwapRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 12);
+  messageDesc(file_crdtmesh_v1_state, 16);
 
 /**
  * @generated from message crdtmesh.v1.SwapResponse
@@ -582,7 +721,7 @@ export type SwapResponse = Message<"crdtmesh.v1.SwapResponse"> & {
  * Use `create(SwapResponseSchema)` to create a new message.
  */
 export const SwapResponseSchema: GenMessage<SwapResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 13);
+  messageDesc(file_crdtmesh_v1_state, 17);
 
 /**
  * @generated from message crdtmesh.v1.AwaitLockRequest
@@ -634,7 +773,7 @@ export type AwaitLockRequest = Message<"crdtmesh.v1.AwaitLockRequest"> & {
  * Use `create(AwaitLockRequestSchema)` to create a new message.
  */
 export const AwaitLockRequestSchema: GenMessage<AwaitLockRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 14);
+  messageDesc(file_crdtmesh_v1_state, 18);
 
 /**
  * @generated from message crdtmesh.v1.AwaitLockResponse
@@ -660,7 +799,7 @@ export type AwaitLockResponse = Message<"crdtmesh.v1.AwaitLockResponse"> & {
  * Use `create(AwaitLockResponseSchema)` to create a new message.
  */
 export const AwaitLockResponseSchema: GenMessage<AwaitLockResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 15);
+  messageDesc(file_crdtmesh_v1_state, 19);
 
 /**
  * @generated from message crdtmesh.v1.WatchStateRequest
@@ -731,7 +870,7 @@ export type WatchStateRequest = Message<"crdtmesh.v1.WatchStateRequest"> & {
  * Use `create(WatchStateRequestSchema)` to create a new message.
  */
 export const WatchStateRequestSchema: GenMessage<WatchStateRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 16);
+  messageDesc(file_crdtmesh_v1_state, 20);
 
 /**
  * @generated from message crdtmesh.v1.WatchStateResponse
@@ -775,7 +914,7 @@ export type WatchStateResponse = Message<"crdtmesh.v1.WatchStateResponse"> & {
  * Use `create(WatchStateResponseSchema)` to create a new message.
  */
 export const WatchStateResponseSchema: GenMessage<WatchStateResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 17);
+  messageDesc(file_crdtmesh_v1_state, 21);
 
 /**
  * @generated from message crdtmesh.v1.StateChange
@@ -839,7 +978,7 @@ export type StateChange = Message<"crdtmesh.v1.StateChange"> & {
  * Use `create(StateChangeSchema)` to create a new message.
  */
 export const StateChangeSchema: GenMessage<StateChange> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 18);
+  messageDesc(file_crdtmesh_v1_state, 22);
 
 /**
  * @generated from enum crdtmesh.v1.StateChange.Kind
@@ -879,7 +1018,7 @@ export enum StateChange_Kind {
  * Describes the enum crdtmesh.v1.StateChange.Kind.
  */
 export const StateChange_KindSchema: GenEnum<StateChange_Kind> = /*@__PURE__*/
-  enumDesc(file_crdtmesh_v1_state, 18, 0);
+  enumDesc(file_crdtmesh_v1_state, 22, 0);
 
 /**
  * @generated from message crdtmesh.v1.SetDifference
@@ -901,7 +1040,7 @@ export type SetDifference = Message<"crdtmesh.v1.SetDifference"> & {
  * Use `create(SetDifferenceSchema)` to create a new message.
  */
 export const SetDifferenceSchema: GenMessage<SetDifference> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 19);
+  messageDesc(file_crdtmesh_v1_state, 23);
 
 /**
  * @generated from message crdtmesh.v1.MapDifference
@@ -918,7 +1057,7 @@ export type MapDifference = Message<"crdtmesh.v1.MapDifference"> & {
  * Use `create(MapDifferenceSchema)` to create a new message.
  */
 export const MapDifferenceSchema: GenMessage<MapDifference> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 20);
+  messageDesc(file_crdtmesh_v1_state, 24);
 
 /**
  * @generated from message crdtmesh.v1.KeyDifference
@@ -949,7 +1088,7 @@ export type KeyDifference = Message<"crdtmesh.v1.KeyDifference"> & {
  * Use `create(KeyDifferenceSchema)` to create a new message.
  */
 export const KeyDifferenceSchema: GenMessage<KeyDifference> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 21);
+  messageDesc(file_crdtmesh_v1_state, 25);
 
 /**
  * @generated from message crdtmesh.v1.FlushWatchRequest
@@ -968,7 +1107,7 @@ export type FlushWatchRequest = Message<"crdtmesh.v1.FlushWatchRequest"> & {
  * Use `create(FlushWatchRequestSchema)` to create a new message.
  */
 export const FlushWatchRequestSchema: GenMessage<FlushWatchRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 22);
+  messageDesc(file_crdtmesh_v1_state, 26);
 
 /**
  * @generated from message crdtmesh.v1.FlushWatchResponse
@@ -994,7 +1133,7 @@ export type FlushWatchResponse = Message<"crdtmesh.v1.FlushWatchResponse"> & {
  * Use `create(FlushWatchResponseSchema)` to create a new message.
  */
 export const FlushWatchResponseSchema: GenMessage<FlushWatchResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 23);
+  messageDesc(file_crdtmesh_v1_state, 27);
 
 /**
  * Why a snapshot begins.
@@ -1076,6 +1215,17 @@ export const State: GenService<{
     methodKind: "unary";
     input: typeof UpdateStateRequestSchema;
     output: typeof UpdateStateResponseSchema;
+  },
+  /**
+   * Applies independent updates to at most 1,000 entries, and returns a result for each. The request is not atomic: an
+   * update that fails leaves the others applied. It is the quick way to insert many rows of a table.
+   *
+   * @generated from rpc crdtmesh.v1.State.UpdateMany
+   */
+  updateMany: {
+    methodKind: "unary";
+    input: typeof UpdateManyRequestSchema;
+    output: typeof UpdateManyResponseSchema;
   },
   /**
    * Deletes an entry and its expiry, as far as this node has seen them. Concurrent changes survive. The key can be

@@ -1,0 +1,1 @@
+"""The files of `crdtmesh table`: CSV and JSON Lines. The readers take text, and do no I/O."""

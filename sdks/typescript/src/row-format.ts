@@ -1,0 +1,87 @@
+/** Converts between the objects of a table and its stored rows, whose field names never change. */
+
+import { type MeshError, notApplied } from './errors.js'
+import { copyOf, type Value } from './values.js'
+
+/** A row by its stored names. */
+export type Fields = Readonly<Record<string, Value>>
+
+export interface TableOptions<T> {
+  /**
+   * A row with every field, also the optional ones, because types do not exist when the program runs. Its values are
+   * the defaults for stored rows that lack a field.
+   */
+  of: T & Record<keyof T, unknown>
+  /** The field that identifies a row; `id` by default. Its values are text or integers. */
+  key?: keyof T & string
+  /** The stored name of each renamed field. Stored names never change, because an offline node keeps writing them. */
+  storedAs?: { [K in keyof T]?: string }
+  /** The stored names of the fields that the type no longer has. */
+  dropped?: readonly string[]
+}
+
+export class RowFormat<T extends object> {
+  /** The stored name of the key. */
+  readonly key: string
+  /** The stored names that are declared or dropped. */
+  readonly known: readonly string[]
+  readonly #storedNames = new Map<string, string>()
+  readonly #defaults: Map<string, unknown>
+
+  /** Throws a TypeError if the options do not describe a table. */
+  constructor(
+    private readonly label: string,
+    { of, key, storedAs = {}, dropped = [] }: TableOptions<T>,
+  ) {
+    this.#defaults = new Map(Object.entries(of ?? {}))
+    const renamed = new Map(Object.entries(storedAs as Record<string, string>))
+    for (const name of [key ?? 'id', ...renamed.keys()]) {
+      if (!this.#defaults.has(name)) throw new TypeError(`${label}: the row in \`of\` has no field ${name}`)
+    }
+    for (const name of this.#defaults.keys()) this.#storedNames.set(name, renamed.get(name) ?? name)
+    this.key = this.#storedName(key ?? 'id')
+    this.known = [...this.#storedNames.values(), ...dropped].sort()
+    if (new Set(this.known).size < this.known.length) {
+      throw new TypeError(`${label}: a name is used twice in \`of\`, \`storedAs\` and \`dropped\``)
+    }
+  }
+
+  /** Returns all fields of a row. One that is missing or `undefined` is null, because no write removes a field. */
+  stored(row: T): Fields {
+    return { ...Object.fromEntries([...this.#storedNames.values()].map((name) => [name, null])), ...this.some(row) }
+  }
+
+  /** Returns some fields by their stored names. */
+  some(fields: Partial<T>): Fields {
+    const entries = Object.entries(fields as Fields)
+    return Object.fromEntries(entries.map(([name, value]) => [this.#storedName(name), value ?? null]))
+  }
+
+  /** Returns the object of a stored row, if there is one. Throws if the row may have a field under another name. */
+  read(stored: Fields | undefined): T | undefined {
+    if (!stored || !Object.keys(stored).length) return undefined
+    const absent = [...this.#storedNames.values()].filter((name) => !Object.hasOwn(stored, name))
+    const unknown = absent.length ? Object.keys(stored).filter((name) => !this.known.includes(name)) : []
+    if (unknown.length) {
+      const problem = `the row lacks ${absent.join(', ')} and has the undeclared ${unknown.join(', ')}`
+      const remedy = 'declare a renamed field in storedAs, and a removed one in dropped'
+      throw notApplied('unreadable_answer', `${this.label}, key ${stored[this.key]}: ${problem}; ${remedy}`)
+    }
+    const fields = [...this.#storedNames].map(([name, storedName]) => {
+      const initial = this.#defaults.get(name)
+      if (!Object.hasOwn(stored, storedName)) return [name, copyOf(initial)]
+      return [name, initial === undefined ? (stored[storedName] ?? undefined) : stored[storedName]]
+    })
+    return Object.fromEntries(fields) as T
+  }
+
+  invalid(problem: string): MeshError {
+    return notApplied('invalid_operation', `${this.label}: ${problem}`)
+  }
+
+  #storedName(name: string): string {
+    const stored = this.#storedNames.get(name)
+    if (stored === undefined) throw this.invalid(`the row in \`of\` has no field ${name.slice(0, 64)}`)
+    return stored
+  }
+}

@@ -1,0 +1,163 @@
+/** Tables of typed rows; see docs/guides/tables.md. */
+
+import { create, toBinary } from '@bufbuild/protobuf'
+import { Entries } from './entries.js'
+import { failureOf, MeshError, notApplied } from './errors.js'
+import { type Fields, RowFormat, type TableOptions } from './row-format.js'
+import { StateEntry, type StateOptions } from './state.js'
+import type { Transport } from './transport.js'
+import { identity, toData, type Value } from './values.js'
+import { type KeyUpdate, KeyUpdateSchema, State } from './wire/crdtmesh/v1/state_pb.js'
+import { Level, Outcome } from './wire/crdtmesh/v1/values_pb.js'
+
+const ROW_TYPE = 'Row'
+const ROWS_MAX = 1000
+/** A request is closed at this size. With one more row, it stays below a node's limit of 4 MiB. */
+const REQUEST_BYTES = 1024 * 1024
+
+export type RowKey = string | number | bigint
+
+export type RowOptions = Omit<StateOptions, 'type'>
+
+export interface InsertOptions extends RowOptions {
+  /**
+   * For a row that exists with other values: `refuse` (the default) rejects with the code `invalid_operation`, `keep`
+   * changes nothing, and `overwrite` writes the fields that differ, which undoes their edits.
+   */
+  ifExists?: 'refuse' | 'keep' | 'overwrite'
+}
+
+/** A table of rows whose fields merge. An edit beats a concurrent deletion. `undefined` is stored as null. */
+export class Table<T extends object> {
+  readonly #rows: RowFormat<T>
+
+  constructor(
+    private readonly mesh: Transport,
+    readonly system: string,
+    readonly name: string,
+    options: TableOptions<T>,
+  ) {
+    this.#rows = new RowFormat(`${system}/${name}`, options)
+  }
+
+  /** Creates a row, and resolves to whether anything changed. An equal row is left as it is, so a retry is safe. */
+  async insert(row: T, options: InsertOptions = {}): Promise<boolean> {
+    return (await this.insertMany([row], options)) > 0
+  }
+
+  /**
+   * Like `insert` for each row, but much faster, and resolves to how many rows changed. It checks all rows before it
+   * sends the first. It is not atomic: after an error with the outcome `unknown`, repeat it.
+   */
+  async insertMany(rows: Iterable<T>, options: InsertOptions = {}): Promise<number> {
+    const updates = new Map<string, KeyUpdate>()
+    for (const row of rows) {
+      const fields = this.#rows.stored(row)
+      const { key } = this.#entry(fields[this.#rows.key])
+      if (updates.has(key)) throw this.#rows.invalid(`two rows have the key ${fields[this.#rows.key]}`)
+      updates.set(key, this.#change(key, 'insert', [fields, this.#rows.known, options.ifExists ?? 'refuse']))
+    }
+    return this.#write(updates.values(), options)
+  }
+
+  /** Writes the named fields of a row, and leaves the others alone. Rejects if the node has no such row. */
+  async update(key: RowKey, fields: Partial<T>, options: RowOptions = {}): Promise<void> {
+    await this.#edit(key, this.#rows.some(fields), options)
+  }
+
+  /**
+   * Writes the fields in which `row` differs from `was`, so that edits which arrived since that read survive. The two
+   * must not share an array or object that was changed. Rejects if the node has no such row.
+   */
+  async save(row: T, { was, ...options }: RowOptions & { was: T }): Promise<void> {
+    if (row === was) throw this.#rows.invalid('was: expected the row as it was read; change a copy of it')
+    const old = this.#rows.stored(was)
+    const fields = Object.entries(this.#rows.stored(row))
+    const changed = fields.filter(([name, value]) => identity(value) !== identity(old[name] ?? null))
+    await this.#edit(old[this.#rows.key], Object.fromEntries(changed), options)
+  }
+
+  /** Resolves to the row with a key, or `undefined`. */
+  async get(key: RowKey, options: RowOptions = {}): Promise<T | undefined> {
+    return this.#rows.read((await this.#entry(key).get({ ...options, type: ROW_TYPE })) as Fields | undefined)
+  }
+
+  /** Deletes a row, and resolves to whether it existed. A concurrent edit brings the whole row back. */
+  async delete(key: RowKey, options: RowOptions = {}): Promise<boolean> {
+    return this.#entry(key).delete({ ...options, type: ROW_TYPE })
+  }
+
+  /** Yields the rows whose fields have these values, or all rows. It reads the whole table, as `Entries.list` does. */
+  async *where(equal: Partial<T> = {}, options: Omit<RowOptions, 'session'> = {}): AsyncGenerator<T, void> {
+    const wanted = Object.entries(this.#rows.some(equal))
+    for await (const { type, value } of new Entries<Fields>(this.mesh, this.system, '').of(this.name).list(options)) {
+      const row = type === ROW_TYPE ? this.#rows.read(value) : undefined
+      if (row === undefined) continue
+      const fields = wanted.length ? this.#rows.stored(row) : {}
+      if (wanted.every(([name, each]) => identity(each) === identity(fields[name] ?? null))) yield row
+    }
+  }
+
+  #entry(key: unknown): StateEntry {
+    if (!((typeof key === 'string' && key) || typeof key === 'bigint' || Number.isSafeInteger(key))) {
+      throw this.#rows.invalid(`expected text or an integer in ${this.#rows.key}, got ${String(key).slice(0, 64)}`)
+    }
+    return new StateEntry(this.mesh, this.system, String(key)).of(this.name)
+  }
+
+  async #edit(key: unknown, fields: Fields, options: RowOptions): Promise<void> {
+    if (Object.hasOwn(fields, this.#rows.key)) {
+      throw this.#rows.invalid(`the key ${this.#rows.key} can't be changed; insert a new row instead`)
+    }
+    const update = this.#change(this.#entry(key).key, 'update', [fields, this.#rows.known])
+    if (Object.keys(fields).length) await this.#write([update], options)
+  }
+
+  #change(key: string, name: string, values: Value[]): KeyUpdate {
+    try {
+      const operations = [{ name, arguments: values.map((value) => toData(value)) }]
+      return create(KeyUpdateSchema, { key, type: ROW_TYPE, mutations: { operations } })
+    } catch (reason) {
+      throw notApplied('invalid_operation', (reason as Error).message)
+    }
+  }
+
+  /** Sends updates until a request has a failure, and resolves to how many rows changed. */
+  async #write(all: Iterable<KeyUpdate>, options: RowOptions): Promise<number> {
+    const { system } = this
+    const terms = { system, level: options.level ? Level.MAJORITY : Level.DEFAULT, withoutToken: !options.session }
+    let changed = 0
+    try {
+      for (const updates of batches(all)) {
+        const before = options.session?.tokens(system) ?? []
+        const { results, tokens } = await this.mesh.ask(State.method.updateMany, { ...terms, updates }, options)
+        for (const token of tokens) options.session?.saw(system, token, before, false)
+        changed += results.filter((result) => result.changed).length
+        const index = results.findIndex((result) => result.code)
+        const failed = results[index]
+        if (!failed) continue
+        const key = updates[index]?.key.slice(this.name.length + 1, this.name.length + 65)
+        const { outcome } = results.find((result) => result.code && result.outcome !== Outcome.NOT_APPLIED) ?? failed
+        throw failureOf(failed.code, outcome, `${system}/${this.name}, key ${key}: ${failed.message}`, '')
+      }
+    } catch (reason) {
+      throw changed && reason instanceof MeshError ? new MeshError(reason.code, 'unknown', reason.message) : reason
+    }
+    return changed
+  }
+}
+
+function* batches(updates: Iterable<KeyUpdate>): Generator<KeyUpdate[]> {
+  let batch: KeyUpdate[] = []
+  let sizeBytes = 0
+  for (const update of updates) {
+    batch.push(update)
+    sizeBytes += toBinary(KeyUpdateSchema, update).length
+    if (batch.length === ROWS_MAX || sizeBytes >= REQUEST_BYTES) {
+      yield batch
+      batch = []
+      sizeBytes = 0
+    }
+  }
+  if (batch.length) yield batch
+}
