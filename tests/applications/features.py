@@ -44,7 +44,7 @@ FEATURES = frozenset(
         *SENDINGS,
         *NAMINGS,
         "long partition",
-        *[PER_NODE, "expires"],
+        *[PER_NODE, "expires", "table and stream"],
     }
 )
 
@@ -66,6 +66,7 @@ def pairs_of(application: Application, ran: Collection[str]) -> set[tuple[str, s
     shared |= _named(
         {"return": application.absence, "slow return": application.absence and application.absence.backlog_s}
     )
+    shared |= _named({"table and stream": application.has_records})
     shared |= _named({"long partition": any(each.duration_s == LONG_PARTITION_S for each in application.operations)})
     features = {work.call.action: shared | _sending_of(work) for work in application.works}
     for call, _, work in application.places():

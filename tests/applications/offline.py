@@ -1,4 +1,4 @@
-"""Adds work that expires, and a per-node actor.
+"""Adds work that expires, a per-node actor, a table and a stream.
 
 These choices have their own random stream, so that the rest of a seed's application does not depend on them.
 """
@@ -28,7 +28,7 @@ def with_offline_work(application: Application, seed: int) -> Application:
     keeps_its_machines = application.join is None and not any(each.parting for each in application.operations)
     if keeps_its_machines and rng.random() < (0.5 if application.nodes > 1 else 0.1):
         application = _with_per_node_actor(application, rng)
-    return application
+    return replace(application, has_records=keeps_its_machines and rng.random() < 0.3)
 
 
 def _maybe_expiring(work: Work, rng: random.Random) -> Work:

@@ -5,16 +5,18 @@ from contextlib import AbstractContextManager, contextmanager
 from typing import NamedTuple
 from unittest import mock
 
+import pytest
+
+from crdtmesh.replication.streams import removal
 from crdtmesh.runtime import wiring
 from crdtmesh.runtime.durable.calls.scheduled_calls import ScheduledCalls
-from crdtmesh.runtime.durable.delivery import dispatcher
 from crdtmesh.runtime.kernel.kernel import Kernel
 from crdtmesh.runtime.standing.view import StandingView
-from crdtmesh.runtime.turns import dispatch
 from crdtmesh.runtime.turns.deduplication.late_attempts import LateAttempts
 from crdtmesh.runtime.turns.deduplication.pending_routes import PendingRoutes
 from crdtmesh.runtime.turns.deduplication.released_holds import ReleasedHolds
 from crdtmesh.runtime.turns.mailboxes import event_pipeline
+from simulations.planted import offline
 
 
 class Bug(NamedTuple):
@@ -56,10 +58,8 @@ def returning_node_trusts_its_copy() -> AbstractContextManager[object]:
 
 @contextmanager
 def work_never_expires() -> Iterator[None]:
-    with (
-        mock.patch.object(dispatcher, "expiry_failure", return_value=None),
-        mock.patch.object(dispatch, "expiry_failure", return_value=None),
-    ):
+    with pytest.MonkeyPatch.context() as patch:
+        offline.never_expire_work(patch)
         yield
 
 
@@ -67,7 +67,20 @@ def per_node_work_waits_for_the_lease() -> AbstractContextManager[object]:
     return mock.patch.object(Kernel, "may_run_per_node_work", lambda kernel: kernel.lease.is_current)
 
 
+@contextmanager
+def import_overwrites_edits() -> Iterator[None]:
+    with pytest.MonkeyPatch.context() as patch:
+        offline.overwrite_kept_rows(patch)
+        yield
+
+
+def removal_leaves_no_mark() -> AbstractContextManager[object]:
+    return mock.patch.object(removal, "_marking", return_value=[])
+
+
 BUGS = (
+    Bug(import_overwrites_edits, "row_is_edited_on_both_sides"),
+    Bug(removal_leaves_no_mark, "stream_is_trimmed_on_one_side"),
     Bug(work_never_expires, "call_expires_in_a_pause"),
     Bug(per_node_work_waits_for_the_lease, "per_node_call_runs_in_a_partition"),
     Bug(returning_node_trusts_its_copy, "returning_node_keeps_spawns_and_messages"),

@@ -246,7 +246,10 @@ class Place(NamedTuple):
 
 @dataclass(frozen=True)
 class Application:
-    """A whole program. With `has_small_limits`, a few calls fill the records that otherwise hold a thousand."""
+    """A whole program. With `has_small_limits`, a few calls fill the records that otherwise hold a thousand.
+
+    With `has_records`, clients also use a table and a stream (`records`).
+    """
 
     actors: tuple[Actor, ...]
     works: tuple[Work, ...]
@@ -256,6 +259,7 @@ class Application:
     network_seed: int = 0
     join: Join | None = None
     absence: Absence | None = None
+    has_records: bool = False
 
     def actor(self, name: str) -> Actor:
         return next(actor for actor in self.actors if actor.name == name)

@@ -28,6 +28,7 @@ from tests.applications.history import History, Period, Reading, Run
 from tests.applications.machines import Cluster, machines_of, without_machines
 from tests.applications.program import LEAVES_AT_S, RETURNS_AT_S, Absence, Actor, Application, Fault, Join, Operation
 from tests.applications.readers import Readers
+from tests.applications.records import Records
 from tests.applications.requests import POSTPONED
 from tests.applications.shrinker import shrink
 from tests.applications.views import disagreements, view_of
@@ -156,6 +157,9 @@ class _ClusterDriver(Driver):
             await self.start(self._join(join))
         if absence := self.application.absence:
             await self.start(self._leave_and_return(absence))
+        records = Records(self.nodes, self.client)
+        if self.application.has_records:
+            await self.start(records.use())
         for is_late in (False, True):
             await self.play(is_late=is_late)
             if any(each.rule == success_is_kept.__name__ for each in violations(self.application, self.history)):
@@ -166,6 +170,11 @@ class _ClusterDriver(Driver):
         if absence:
             await self.readers.observe(self.client("n2"))
             found += [Violation("return_loses_nothing", None, text) for text in self.readers.problems()]
+        if self.application.has_records and not found:
+            found += [Violation("edits_are_kept", None, text) for text in await records.row_problems()]
+            found += [Violation("records_arrive_once", None, text) for text in await records.stream_problems()]
+            if not self.history.disruptions:
+                found += [Violation("error_has_a_cause", None, f"failed with {text}") for text in records.errors]
         return found
 
     def client(self, node: str) -> Client:

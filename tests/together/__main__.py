@@ -33,7 +33,7 @@ def parse() -> argparse.Namespace:
     option("--patience", type=float, default=PATIENCE_S.get(), help="seconds that the mesh may take to settle")
     option("--keep-going", action="store_true", help="after a failure, continue without the check that found it")
     option("--previous", action="store_true", help="test the previous release instead of this checkout")
-    option("--planted", default="", metavar="BUG", help="plant a bug of voters, queues, late_retries or tables")
+    option("--planted", default="", metavar="BUG", help="plant a bug of voters, queues, late_retries or offline")
     return parser.parse_args()
 
 

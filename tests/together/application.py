@@ -134,6 +134,22 @@ class Front:
         return "applied"
 
 
+class Gateway(Ledger):
+    @action
+    def record(self, ctx: Context[Ids], name: str) -> None:
+        ctx.state.ids.append(name if ctx.node_name == ctx.ref.name else f"{name} at {ctx.node_name}")
+
+
+class Perishable(Ledger):
+    """Its calls expire before their first retry, so they record nothing."""
+
+    @action(retry=Retry(attempts=100, backoff="4s"))
+    def record(self, ctx: Context[Ids], name: str) -> None:
+        if ctx.attempt == 1:
+            raise ConnectionError("the valve does not answer")
+        ctx.state.ids.append(name)
+
+
 class Takings:
     @action
     def add(self, ctx: Context[PNCounter], amount: int) -> None:
@@ -245,6 +261,9 @@ def shop_of(release: Release) -> System:
     was = [f"account{number}" for number in range(release.actor_name)]
     template = system.actor(release.template, unnamed=True, state=account_class(release), history="90d", was=was)
     template(account_actor(release))
+    if release.has_offline_work:
+        system.actor("gateway", per_node=True, state=Ids)(Gateway)
+        system.actor("perishable", state=Ids)(Perishable)
     late_actors.declare(system)
     return system
 

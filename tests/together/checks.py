@@ -18,6 +18,9 @@ GUEST_AGE_S = 8
 
 
 async def work_is_done(world: World) -> None:
+    rows = await world.first.client.kept_calls()
+    if expired := [row.id for row in rows if row.actor == "perishable" and row.phase == "given up"]:
+        await world.first.client.drop_calls(*expired)
     for machine in world.machines:
         work = (await machine.client.status()).work
         assert not (left := [row for row in work if row.actor != "clock" or row.dead]), f"{machine.name}: {left}"
@@ -83,6 +86,22 @@ async def table(world: World) -> None:
         assert not (fragments := [row for row in rows if row.keys() != {"id", "note"}]), fragments
         packed = [row["id"] for row in rows if row["note"] == "packed"]
         assert not (found := [*world.model.books["parcels"].differences(packed)]), f"{machine.name}: {found}"
+
+
+async def stream(world: World) -> None:
+    """Every node has each record once."""
+    for machine in world.machines:
+        scans = [record.value async for record in machine.client.stream("shop", "scans").read()]
+        assert not (found := [*world.model.books["scans"].differences(scans)]), f"{machine.name}: {found}"
+
+
+async def offline_work(world: World) -> None:
+    """Each call of the per-node actor has run once at its node, and no expired call has run."""
+    if world.model.release.has_offline_work:
+        client = world.random.choice(world.machines).client
+        gateway = await client.invoke("shop", "gateway", "read", node=world.first.name)
+        assert not (found := [*world.model.books["gateway"].differences(gateway["ids"])]), found
+        assert [] == (await client.invoke("shop", "perishable", "read"))["ids"], "expired calls have run"
 
 
 async def instance_ttl(world: World) -> None:

@@ -151,6 +151,39 @@ async def table(clients: Clients, name: str) -> Outcome:
     return clients.record(name, "applied" if outcome == "applied" else "unknown", "parcels")
 
 
+async def stream(clients: Clients, name: str) -> Outcome:
+    """Appends a record, and retries that at the same node."""
+    if not clients.began_upgraded:
+        return "not_applied"
+
+    async def append(client: Client) -> None:
+        scans = client.stream("shop", "scans", write=clients.write, timeout=TIMEOUT_S)
+        for _ in range(2):
+            await scans.append(name, operation_id=name)
+
+    outcome = await clients.attempt(append, is_crdt=True)
+    return clients.record(name, "applied" if outcome == "applied" else "unknown", "scans")
+
+
+async def per_node_call(clients: Clients, name: str) -> Outcome:
+    """Goes to the first machine, whose disk is never lost."""
+    if not clients.model.release.has_offline_work:
+        return "not_applied"
+    options = {**clients.options(name), "node": clients.world.first.name, "delay": 0}
+    outcome = await clients.attempt(lambda at: at.send("shop", "gateway", "record", name, **options))
+    return clients.record(name, outcome, "gateway")
+
+
+async def expiring_call(clients: Clients, name: str) -> Outcome:
+    """Sends one call that must run in time, and one that must expire."""
+    if not clients.model.release.has_offline_work:
+        return "not_applied"
+    late, options = clients.options(f"late {name}"), clients.options(name)
+    await clients.attempt(lambda at: at.send("shop", "perishable", "record", name, expires="500ms", **late))
+    outcome = await clients.attempt(lambda at: at.send("shop", "delayed", "record", name, expires="1h", **options))
+    return clients.record(name, outcome, "delayed")
+
+
 async def stock(clients: Clients, name: str) -> Outcome:
     amount = clients.world.random.choice((-7, -3, -1, 5, 6))
 
@@ -252,6 +285,7 @@ FEATURES: dict[str, Callable[[Clients, str], Awaitable[Outcome]]] = {
     feature.__name__: feature
     for feature in (
         *(crdt_actor, single_writer, template, typed_map, document, table, stock, expiry, instance_ttl),
+        *(stream, per_node_call, expiring_call),
         *(outbox, route, delayed_call, job, topic, concurrent_calls, lock, remote_call),
     )
 }

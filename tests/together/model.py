@@ -28,6 +28,7 @@ class Release:
     Attributes:
         fields, actions, actors: the numbers of the optional ones that it declares.
         field_name, action_name, actor_name: how often each has been renamed.
+        has_offline_work: it declares actors that the previous version refuses.
     """
 
     fields: tuple[int, ...] = (0,)
@@ -36,6 +37,7 @@ class Release:
     field_name: int = 0
     action_name: int = 0
     actor_name: int = 0
+    has_offline_work: bool = False
 
     @property
     def template(self) -> str:
@@ -96,7 +98,7 @@ class Model:
     """What the mesh must hold.
 
     Attributes:
-        books: by ledger or account, and for `prices`, `board`, `members`, `parcels`, `office` and each history.
+        books: by ledger or account, and for each other entry, table, stream and history.
         extras: the values that were written to each account's optional fields. A release that lacks one keeps it.
         earlier: the releases to which a rollback is allowed, oldest first.
         token: the highest fencing token so far.

@@ -64,9 +64,9 @@ def _adapt_voters_max() -> None:
             owner.__init__.__kwdefaults__["replace_after_s"] = REPLACE_AFTER_S
         # The planted bugs import modules that the previous release lacks.
         if "crdtmesh.runtime.durable.delivery.open_work" in sys.modules and (bug := os.environ.get(PLANTED)):
-            from simulations.planted import late_retries, patching, queues, tables, voters
+            from simulations.planted import late_retries, offline, patching, queues, voters
 
-            module = next((each for each in (queues, late_retries, tables) if hasattr(each, bug)), voters)
+            module = next((each for each in (queues, late_retries, offline) if hasattr(each, bug)), voters)
             getattr(module, bug)(patching.Patch())
 
 

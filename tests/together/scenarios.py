@@ -174,7 +174,7 @@ class Scenario:
         await until("work_is_done", functools.partial(checks.work_is_done, world))
         states = await until("books", functools.partial(checks.books, world))
         general = (checks.histories, checks.expiry, checks.cron, checks.optional_parts, checks.stock, checks.health)
-        newer = (checks.instance_ttl, checks.table)
+        newer = (checks.instance_ttl, checks.table, checks.offline_work, *[checks.stream] * world.has_new_commands)
         pending = {check.__name__: functools.partial(check, world) for check in (*general, *newer)}
         if not world.is_old:
             pending |= {name: functools.partial(getattr(readers, name), states) for name in READERS}

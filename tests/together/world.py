@@ -80,6 +80,7 @@ class World:
 
     async def open(self, *, is_old: bool) -> None:
         self.is_old = is_old
+        self.model.release = Release(has_offline_work=self.has_new_commands)
         self.machines.append(self._new_machine())
         await self.first.run("certs", "init")
         await self.first.run("certs", "issue")
