@@ -41,7 +41,7 @@ stage "stores" e2e tests/stores
 stage "previous release, planted check" "$PYTHON" -m tests.previous --planted
 beside web env PYTHON="$(realpath -s "$PYTHON")" tests/page/run.sh
 stage "kubernetes" kubernetes
-stage "example shop" pytest examples/shop
+stage "examples" pytest examples/shop examples/farm
 stage "web UI" finish web
 stage "sdks" sdks
 stage "editors" finish editors
