@@ -23,7 +23,8 @@ async def test_expired_call_is_a_dead_letter_that_only_a_forced_retry_runs(clust
     (letter,) = await cluster.dead_letters()
     assert "expired; an earlier attempt may have run" in letter.reason
 
-    await client.retry_calls(letter.id)
+    with pytest.raises(InvalidRequest, match="has expired, and was not retried; --force"):
+        await client.retry_calls(letter.id)
     assert 1 == len(await cluster.dead_letters())
     assert ["counts from its due time"] == ran_at()
 
