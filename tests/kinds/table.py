@@ -53,7 +53,7 @@ class Kind(NamedTuple):
 KINDS: Final = [Kind(family, is_instance) for family in FAMILIES for is_instance in (False, True)]
 
 PER_NODE: Final = Kind("per-node", is_instance=True)
-"""The first node's instance of a per-node actor. It is not in `KINDS`, because it neither moves nor can be deleted."""
+"""The first node's instance of a per-node actor. It neither moves nor can be deleted, so tests add it to `KINDS`."""
 
 
 class Feature(Enum):

@@ -6,7 +6,7 @@ import pytest
 
 from crdtmesh.sdk import NoHost
 from tests.kinds.actors import Called, Subject, release, simulate
-from tests.kinds.table import KINDS, Feature, works
+from tests.kinds.table import KINDS, PER_NODE, Feature, works
 
 pytestmark = pytest.mark.slow
 
@@ -52,7 +52,7 @@ def test_returning_node_keeps_what_was_written_in_its_absence(absence):
 
 @pytest.mark.parametrize("timeout_s", [0.25, 1])
 def test_kind_that_needs_no_majority_meets_a_short_timeout_at_a_node_that_returns_alone(timeout_s):
-    kinds = [kind for kind in KINDS if kind.state is not dict or kind.family == "local"]
+    kinds = [kind for kind in KINDS if kind.state is not dict or kind.family == "local"] + [PER_NODE]
 
     async def scenario(cluster):
         await invoke_all(cluster.client("n1"), kinds, "add")
@@ -62,7 +62,7 @@ def test_kind_that_needs_no_majority_meets_a_short_timeout_at_a_node_that_return
         cluster.restart("n1")
         await asyncio.sleep(0.5)
         await invoke_all(cluster.client("n1"), kinds, "add", timeout=timeout_s)
-        expected = {kind: 2 if kind in STATEFUL else 0 for kind in kinds}
+        expected = {kind: 0 if kind.state is None else 2 for kind in kinds}
         assert expected == await invoke_all(cluster.client("n1"), kinds, "count")
 
     simulate(scenario, release(Called, kinds), nodes=3)

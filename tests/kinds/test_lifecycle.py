@@ -23,15 +23,15 @@ from tests.kinds.actors import (
     triggered,
 )
 from tests.kinds.lives import TTL_S, Instance, all_instances, survey, system_of
-from tests.kinds.table import KINDS, Feature, Kind, works
+from tests.kinds.table import KINDS, PER_NODE, Feature, Kind, works
 
 RELEASES = {
-    "usual": lambda: release(triggered()),
-    "renamed": lambda: release(triggered(suffix="_renamed"), suffix="-renamed"),
-    "faster": lambda: release(triggered(PERIOD_S // 2)),
-    "moved": lambda: release(MovedTopic),
-    "other method": lambda: release(RenamedSubscriber),
-    "bare": lambda: release(Called),
+    "usual": lambda kinds: release(triggered(), kinds),
+    "renamed": lambda kinds: release(triggered(suffix="_renamed"), kinds, suffix="-renamed"),
+    "faster": lambda kinds: release(triggered(PERIOD_S // 2), kinds),
+    "moved": lambda kinds: release(MovedTopic, kinds),
+    "other method": lambda kinds: release(RenamedSubscriber, kinds),
+    "bare": lambda kinds: release(Called, kinds),
 }
 
 
@@ -62,14 +62,15 @@ LIVES = {
 async def take_step(cluster, actors, step):
     if step in RELEASES:
         for node in cluster.names:
-            cluster.restart(node, RELEASES[step]())
+            cluster.restart(node, RELEASES[step]([actor.kind for actor in actors]))
             await cluster.recover()
         return
     for actor in actors:
         if step == "call":
             await actor.invoke("add")
         elif step == "schedule":
-            await actor.request("schedule", "note", "schedule", cron=f"@every {PERIOD_S}s")
+            if works(Feature.SCHEDULE, actor.kind):
+                await actor.request("schedule", "note", "schedule", cron=f"@every {PERIOD_S}s")
         else:
             await actor.request(step)
 
@@ -77,9 +78,12 @@ async def take_step(cluster, actors, step):
 @pytest.mark.parametrize("nodes", [pytest.param(1, marks=pytest.mark.slow), pytest.param(3, marks=pytest.mark.long)])
 @pytest.mark.parametrize("life", LIVES.values(), ids=LIVES)
 def test_triggers_follow_the_life_of_each_kind(life, nodes):
+    has_per_node = nodes == 1 and {"spawn", "delete"}.isdisjoint(life.steps)
+    kinds = [*KINDS, PER_NODE] if has_per_node else KINDS
+
     async def scenario(cluster):
         client = cluster.client()
-        actors = [Subject(client, kind) for kind in KINDS]
+        actors = [Subject(client, kind) for kind in kinds]
         await cluster.advance(1)
         for step in life.steps:
             await take_step(cluster, actors, step)
@@ -91,15 +95,15 @@ def test_triggers_follow_the_life_of_each_kind(life, nodes):
         await client.publish(SYSTEM, "news", "durable message", keep=True)
         assert [] == await cluster.dead_letters()
 
-    simulate(scenario, RELEASES[life.first](), nodes)
+    simulate(scenario, RELEASES[life.first](kinds), nodes)
 
     counts = dict.fromkeys(("timer", "cron"), life.occurrences)
     counts |= dict.fromkeys(("early message", "message", "durable message"), min(1, life.occurrences))
     counts["schedule"] = life.steps.count("schedule")
-    existing = [kind for kind in KINDS if not (kind.is_instance and life.steps[-1] == "delete")]
-    assert {(kind.name, trigger): count for kind in existing for trigger, count in counts.items() if count} == dict(
-        RUNS
-    )
+    existing = [kind for kind in kinds if not (kind.is_instance and life.steps[-1] == "delete")]
+    expected = {(kind.name, trigger): count for kind in existing for trigger, count in counts.items() if count}
+    expected.pop((PER_NODE.name, "schedule"), None)
+    assert expected == dict(RUNS)
 
 
 @pytest.mark.slow
@@ -130,17 +134,20 @@ def test_status_shows_a_schedule_until_it_is_stored():
 @pytest.mark.slow
 @pytest.mark.parametrize(("later", "action"), [("renamed", "on_message"), ("other method", "on_news")])
 def test_backlog_of_each_kind_is_found_by_its_listed_action_after_a_release(later, action):
+    kinds = [*KINDS, PER_NODE]
+
     async def scenario(cluster):
         client = cluster.client()
-        await take_step(cluster, [Subject(client, kind) for kind in KINDS], "call")
-        for kind in KINDS:
+        actors = [Subject(client, kind) for kind in kinds]
+        await take_step(cluster, actors, "call")
+        for kind in kinds:
             await client.pause_calls(SYSTEM, kind.parent or kind.name)
         await client.publish(SYSTEM, "news", "message", keep=True)
-        await take_step(cluster, [], later)
+        await take_step(cluster, actors, later)
         await cluster.advance(3)
-        assert len(KINDS) == (await work.calls(client.unary, {"action": action}, 100))["count"]
+        assert len(kinds) == (await work.calls(client.unary, {"action": action}, 100))["count"]
 
-    simulate(scenario, RELEASES["usual"](), nodes=1)
+    simulate(scenario, RELEASES["usual"](kinds), nodes=1)
 
 
 class Stuck(Called):
