@@ -185,4 +185,5 @@ class Reports:
             self._parts.jobs.next_work_ns(),
             timeout_ns,
             self._parts.turnless.due_ns,
+            self._parts.turns.state_access.refreshes.next_ns() or NEVER_NS,
         )

@@ -97,6 +97,53 @@ async def test_start_in_1970_closes_the_valve_and_repeats_nothing(cluster):
     assert len(await cluster.dead_letters()) == 1
 
 
+async def cut_power(cluster, duration, *, unset):
+    """Restarts all machines after a time. The clocks of the nodes `unset` then show 1970."""
+    await cluster.advance(5)
+    for node in cluster.names:
+        cluster.crash(node)
+    await cluster.advance(duration)
+    for node in unset:
+        cluster.skew(node, 60 - cluster.now.timestamp())
+    for node in cluster.names:
+        cluster.restart(node)
+
+
+@on_farm(per_node=True)
+async def test_voters_without_a_set_clock_do_not_extend_expiry(cluster):
+    client = cluster.client("n1")
+    for node in ("n1", "n2"):
+        await client.send(SYSTEM, "gateway", "open", "stale", node=node, delay="1m", expires="10m")
+        await client.send(SYSTEM, "gateway", "open", "in time", node=node, delay="1m", expires="9h")
+    await cut_power(cluster, "8h", unset=["n2", "n3"])
+    await cluster.advance("3m")
+    assert [("n1", "in time"), ("n2", "in time")] == sorted(RAN)
+
+
+@on_farm(per_node=True, count=1)
+async def test_expiring_work_waits_for_a_clock_that_is_set_soon_after_the_start(cluster):
+    await cluster.client("n1").send(SYSTEM, "gateway", "open", "in time", node="n1", delay=10, expires="30m")
+    await cut_power(cluster, "2m", unset=["n1"])
+    await cluster.advance(40)
+    cluster.skew("n1", 0)
+    await cluster.advance(10)
+    assert ["in time"] == ran_at()
+
+
+@on_farm(DAILY, per_node=True, count=1)
+async def test_sole_node_makes_up_the_occurrence_that_it_missed_while_it_was_off(cluster):
+    await cut_power(cluster, "15m", unset=[])
+    await cluster.advance("1m")
+    assert ["cron"] == ran_at()
+
+
+@on_farm(DAILY, per_node=True, state=dict)
+async def test_simulation_does_not_skip_the_first_turn_of_a_state_that_is_offline(cluster):
+    cluster.partition("n3")
+    await cluster.advance("15m")
+    assert ["cron"] == ran_at("n3")
+
+
 @on_farm(per_node=True)
 async def test_own_work_does_not_wait_for_the_lease(cluster):
     await cluster.client("n3").send(SYSTEM, "gateway", "open", "close", node="n3", delay=65)
