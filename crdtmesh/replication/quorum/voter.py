@@ -27,6 +27,7 @@ from crdtmesh.replication.levels import REMOVAL_KEY
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.quorum import messages as quorum_wire
 from crdtmesh.replication.quorum.catch_up.recovery import Recovery
+from crdtmesh.replication.quorum.lease.voter_clock import COUNTED_CLOCK
 from crdtmesh.replication.quorum.voter_handoff import VoterHandoff
 from crdtmesh.replication.quorum.voter_registrations import VoterRegistrations
 from crdtmesh.replication.state.shards.shard import Shard
@@ -160,7 +161,8 @@ class Voter:
             if request.ballot is None and self._has_promised(peer, shard, request, [request.name]):
                 return True
             if not request.name.type_name:
-                self._refuse(peer, request, NO_BALLOT._replace(counter=self._kernel.wall_ms))
+                source = COUNTED_CLOCK if self._kernel.is_clock_counted else NO_BALLOT.replica_id
+                self._refuse(peer, request, Ballot(self._kernel.wall_ms, source))
             if request.ballot is None or self._promise(peer, shard, request, request.ballot):
                 self._send_entry(peer, shard, request)
             return True

@@ -26,7 +26,7 @@ from crdtmesh.replication.levels import MAJORITY, MESH_SYSTEM, Level
 from crdtmesh.replication.quorum import messages as quorum_wire
 from crdtmesh.replication.quorum.catch_up.recovery import Recovery
 from crdtmesh.replication.quorum.catch_up.targets import EARLY_REQUESTS_MAX, CatchUpTargets
-from crdtmesh.replication.quorum.lease.voter_clock import VoterClock
+from crdtmesh.replication.quorum.lease.voter_clock import COUNTED_CLOCK, VoterClock
 from crdtmesh.replication.quorum.voter_lists import VoterLists, needed_of
 from crdtmesh.replication.state.entries.events import EntryName
 from crdtmesh.replication.state.shards.systems import System
@@ -306,7 +306,8 @@ class Lease:
         took_ns, arrived_bytes = now_ns - asked_ns, self._kernel.received_bytes - self._received_bytes[answer.number]
         shortest_ns = self._shortest_ns[peer] = min(took_ns, self._shortest_ns.get(peer, took_ns))
         self.is_slow = took_ns - shortest_ns > _QUEUED_NS and arrived_bytes * 10**9 < _SLOW_BYTES_PER_S * took_ns
-        self.clock.record(peer, answer.ballot.counter, now_ns=now_ns)
+        is_counted = answer.ballot.replica_id == COUNTED_CLOCK
+        self.clock.record(peer, answer.ballot.counter, now_ns=now_ns, is_counted=is_counted)
         self._kernel.due.add(FlushStep.LEASE)
 
     def on_mark(self, peer: str, system: System, mark: quorum_wire.Mark) -> None:
