@@ -63,9 +63,9 @@ async def test_gateway_that_is_off_until_noon_does_not_water(
 ) -> None:
     valves = record_valves(cluster, monkeypatch)
     await cluster.client().table("farm", "zones", of=Zone).insert(Zone("orchard", "n1", 20))
-    await cluster.advance("1m")
+    await cluster.advance("1h")
     cluster.stop("n1")
-    await cluster.advance("14h")
+    await cluster.advance("13h")
     await cluster.recover()
     await cluster.advance("2m")
 
