@@ -6,6 +6,8 @@ from datetime import timedelta
 
 import pytest
 
+from crdtmesh.replication.streams import layout
+from crdtmesh.replication.streams.cursors import parse_cursor
 from crdtmesh.sdk import CallError, CallTimeout, InvalidRequest
 from crdtmesh.testing import simulated
 from tests.unit.crdtmesh.replication.streams.farm import Reading, append, at, follow, idle, restarted, stored
@@ -215,6 +217,37 @@ async def test_cursors_shrink_after_a_month_and_nothing_returns(cluster):
     assert await stored(gateway) == [13, 20, 105, 106]
     with pytest.raises(InvalidRequest, match="too old"):
         await follow(at(cluster, "n1"), old)
+
+
+@pytest.fixture
+def short_marks(monkeypatch):
+    """Lets ten hours stand for the month for which a mark stays."""
+    monkeypatch.setattr(layout, "MARK_MS", 10 * layout.HOUR_MS)
+    monkeypatch.setattr(layout, "SPREAD_MS", 2 * layout.HOUR_MS)
+
+
+@pytest.mark.stand_in
+@pytest.mark.usefixtures("short_marks")
+@simulated(idle, seeds=1)
+async def test_marks_wait_for_an_absent_member_so_that_its_trim_is_not_counted_again(cluster):
+    soil = at(cluster, "n1")
+    await append(soil, range(5))
+    _, cursor, _ = await follow(soil)
+    cluster.partition("n3")
+    await soil.trim()
+
+    async def follow_for(hours):
+        nonlocal cursor
+        for _ in range(hours // 4):
+            await cluster.advance("4h")
+            numbers, cursor, missing = await follow(soil, cursor, 1)
+            assert ([], 0) == (numbers, missing)
+
+    await follow_for(16)
+    assert 5 == await at(cluster, "n3").trim()
+    cluster.heal()
+    await follow_for(20)
+    assert {} == parse_cursor(layout.head_key("farm", "soil"), cursor).done
 
 
 @simulated(idle, seeds=2, thorough=True)

@@ -8,11 +8,12 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.errors import CursorRefused, StreamFull
 from crdtmesh.replication.streams import layout, reading, segments, streams, sweep
 from crdtmesh.replication.streams.appending import chunks_of
+from crdtmesh.replication.streams.cursors import parse_cursor
 from crdtmesh.replication.streams.following import GAP_WAIT_NS, Follower
 from crdtmesh.replication.streams.layout import DAY_MS, HOUR_MS
 from crdtmesh.replication.streams.reading import Page, Selection
 from crdtmesh.replication.update import Update
-from tests.unit.crdtmesh.replication.mesh import Mesh
+from tests.unit.crdtmesh.replication.mesh import Mesh, pushes
 
 HEAD = layout.head_key("farm", "soil")
 END_MS = segments.AT_MS_MAX + 1
@@ -56,7 +57,8 @@ class Farm:
             self.mesh[name].replica.apply(Update(*parts[0], parts[1:]), wall_ms=self.mesh.wall_ms)
             self.index(name)
 
-        list(sweep.sweeping(self.index(name), write, passed_ms, name, lambda _: is_everyone_back))
+        index = self.index(name)
+        list(sweep.sweeping(index, write, passed_ms, name, index.head.clock_ms if is_everyone_back else 0))
 
     def read(self, name, *, key=None, since_ms=0, until_ms=END_MS, last=0):
         found, token = [], ""
@@ -156,6 +158,74 @@ def test_records_of_a_mesh_that_joins_an_older_one_get_their_whole_retention():
     assert [] == farm.read("a")
 
 
+def test_sweep_does_not_erase_a_segment_that_has_just_arrived():
+    farm = Farm("a", "b")
+    for number in range(2):
+        farm.append("b", [number])
+    farm.sync()
+    farm.sweep("a", HOUR_MS)  # the next sweep finds the block idle, and seals it
+    farm.sync()
+    replica = farm.mesh["a"].replica
+    farm.mesh["b"].replica.peer_up("a", now_ns=farm.mesh.now_ns)
+    farm.append("b", [2])
+    farm.mesh.now_ns += 2 * HOUR_MS * 10**6
+    (push,) = pushes(farm.mesh, "b")
+
+    replica.peer_up("b", now_ns=farm.mesh.now_ns)
+    farm.mesh.deliver("b", push)
+    replica.peer_down("b", now_ns=farm.mesh.now_ns)
+    replica.lease.evaluate()
+    replica.tick(now_ns=farm.mesh.now_ns, wall_ms=farm.mesh.wall_ms)  # the engine takes the events after the tick
+
+    assert [0, 1, 2] == farm.read("a")
+    assert [2] == [block.stamp.last for block in farm.index("a").blocks.values()]  # so the tick has swept
+
+
+def old_stream():
+    """Returns a farm whose node `a` has dropped a mark and has the record 2. Its node `b` is new."""
+    farm = Farm("a", "b")
+    farm.append("a", [1])
+    farm.trim("a")
+    for _ in range(4):
+        farm.sweep("a", 20 * DAY_MS)
+    farm.append("a", [2])
+    return farm
+
+
+@pytest.mark.parametrize("has_cursor", [False, True])
+def test_follower_at_a_joining_node_goes_on_when_an_old_stream_arrives(has_cursor):
+    farm = old_stream()
+    cursor = farm.follow("a")[2] if has_cursor else ""
+    farm.append("a", [3])
+    follower = Follower(HEAD, cursor)
+
+    first = follower.take(farm.index("b"), 0)
+    assert [] == first.records
+    assert follower.take(farm.index("b"), 0) is None
+    farm.sync()
+    batch = follower.take(farm.index("b"), 0)
+    assert ([3] if has_cursor else [2, 3]) == [segments.unpacked(record[5]) for record in batch.records]
+    assert 0 == batch.missing
+
+
+def test_writer_leaves_the_cursor_after_concurrent_trims_of_different_lengths():
+    farm = Farm("a", "b")
+    farm.append("a", range(4))
+    farm.sync()
+    _, _, cursor = farm.follow("a")
+    farm.trim("a")
+    farm.sweep("a", HOUR_MS)
+    farm.sweep("a", 20 * DAY_MS)
+    farm.trim("b", before_ms=2)
+    farm.sync()
+    for _ in range(8):
+        farm.sweep("a", 8 * DAY_MS)
+        found, missing, cursor = farm.follow("a", cursor)
+        assert ([], 0) == (found, missing)
+
+    assert {} == parse_cursor(HEAD, cursor).done
+
+
 def gap_at_b():
     """Returns a farm whose node `b` has the first and the third of three blocks of `a`."""
     farm = Farm("a", "b")
@@ -202,6 +272,7 @@ def test_blocks_of_a_large_shard_transfer_are_indexed():
     assert list(range(600)) == farm.read("b")
 
 
+@pytest.mark.stand_in
 def test_full_stream_removes_only_as_much_as_needed_of_what_has_expired(monkeypatch):
     farm = Farm("a")
     for block in range(3):
@@ -215,6 +286,7 @@ def test_full_stream_removes_only_as_much_as_needed_of_what_has_expired(monkeypa
     assert [*range(1_024, 3_072), 5_000] == farm.read("a")
 
 
+@pytest.mark.stand_in
 @pytest.mark.parametrize("seed", range(4))
 def test_pages_of_any_size_give_the_sorted_selection(seed, monkeypatch):
     dice, farm, appended = random.Random(seed), Farm("a"), []
