@@ -122,3 +122,16 @@ async def test_export_names_an_absent_member_on_standard_error(nodes: Nodes, tmp
         return exported if "absent: b" in exported.err else None
 
     assert '{"id": "t1"}\n' == (await eventually(named)).out
+
+
+async def test_import_refuses_another_key_or_spelling_than_the_table_has(nodes: Nodes, tmp_path) -> None:
+    tables, text = Tables(await nodes.start("a"), tmp_path), "id,code,height_cm\n1,t1,2\n"
+    await tables.load("trees", text, "--key", "code")
+
+    doubled = await tables.load("trees", text, "--if-exists", "keep")
+    split = await tables.load("trees", "code,Height cm\nt1,3\n", "--key", "code", "--if-exists", "overwrite")
+    await tables.load("trees", "code,age\nt1,9\n", "--key", "code", "--if-exists", "overwrite")
+
+    assert "the key of the table's rows is 'code'" in doubled.err
+    assert "line 2: the table has the field 'height_cm'" in split.err
+    assert [{"id": 1, "code": "t1", "height_cm": 2, "age": 9}] == await tables.rows("trees")

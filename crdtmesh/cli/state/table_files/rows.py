@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+import re
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, NamedTuple
 
 from crdtmesh.common.entry_keys import entry_key
@@ -22,6 +23,28 @@ class FileRow(NamedTuple):
 
     line: int
     fields: dict[str, Any]
+
+
+def fitting(rows: Iterable[FileRow], key: str, stored_key: str, stored: Mapping[str, Any]) -> Iterator[FileRow]:
+    """Yields the rows, after comparing their names with those of a row in the table.
+
+    Raises:
+        BadFile: the table has another key, so each row would be there twice. Or a field is spelled differently, so
+            programs would not see its values.
+    """
+    if str(stored.get(key)) != stored_key:
+        for name in (name for name, value in stored.items() if type(value) in (str, int) and str(value) == stored_key):
+            raise BadFile(f"the key of the table's rows is {name!r:.64}, not {key!r:.64}; name it with --key")
+    spellings = {_letters(name): name for name in stored}
+    for row in rows:
+        for name in sorted(row.fields.keys() - stored.keys()):
+            if (other := spellings.get(_letters(name))) is not None and other not in row.fields:
+                raise BadFile(f"line {row.line}: the table has the field {other!r:.64}; rename {name!r:.64} to that")
+        yield row
+
+
+def _letters(name: str) -> str:
+    return re.sub(r"[\s_-]", "", name).casefold()
 
 
 def insertions(rows: Iterable[FileRow], table: str, key: str, if_exists: str) -> Iterable[tuple[int, bytes]]:

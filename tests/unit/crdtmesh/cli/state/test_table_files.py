@@ -105,6 +105,34 @@ def test_bad_json_line_is_refused_with_its_line_and_cause(line, message):
         checked(read_json_lines(f'{{"id": 1}}\n\n{line}\n'))
 
 
+def weights(delimiter, cells, given, stored):
+    sheet = read_sheet(f"id{delimiter}x\n" + "".join(f'{n}{delimiter}"{c}"\n' for n, c in enumerate(cells)), "id")
+    return [row.fields["x"] for row in typed_rows(sheet, column_types(sheet, "id", given, stored))]
+
+
+@pytest.mark.parametrize(
+    ("delimiter", "cells", "expected"),
+    [(";", ["2,345", "7"], [2.345, 7]), (",", ["2,345", "1,5"], [2.345, 1.5]), (";", ["2.345", "7"], [2.345, 7])],
+)
+def test_declared_float_has_three_decimals_if_its_column_or_its_file_shows_the_mark(delimiter, cells, expected):
+    assert expected == weights(delimiter, cells, {"x": "float"}, {})
+
+
+@pytest.mark.parametrize(
+    ("delimiter", "cells", "given", "stored"),
+    [
+        (";", ["1,5", "1.234"], {"x": "float"}, {}),
+        (";", ["2,345", "1.234"], {"x": "float"}, {}),
+        (";", ["950", "1.234"], {}, {"x": "float"}),
+        (";", ["1.5", "1,234"], {"x": "float"}, {}),
+        (",", ["950", "1,234"], {"x": "float"}, {}),
+    ],
+)
+def test_float_that_may_have_a_separator_of_thousands_is_refused(delimiter, cells, given, stored):
+    with pytest.raises(BadFile, match=r"line 3: .* may mark thousands"):
+        weights(delimiter, cells, given, stored)
+
+
 def test_exported_line_imports_to_an_equal_row():
     row = {"id": 1, "a": (1.0, True, None, b"\xff", -math.inf), "b": {"$bytes": "text"}, "c": "\u2028\r\n\0"}
     assert is_same([row], checked(read_json_lines(decode(line_of(row).encode()))))
