@@ -10,8 +10,10 @@ from crdtmesh.crdts.core.gil_yield import with_pauses
 from crdtmesh.crdts.json.json_tree import Facts, Kind, Leaf, Node
 from crdtmesh.crdts.maps.map_lww import LWW_MAP
 from crdtmesh.crdts.maps.map_or import OR_MAP, key_and_type
+from crdtmesh.crdts.maps.row import ROW_TYPE, field_writes
 from crdtmesh.crdts.registers.register_fww import FWW_REGISTER
 from crdtmesh.crdts.registers.register_lww import LWW_REGISTER, Cell
+from crdtmesh.replication.agreement.registers import REGISTER_TYPE, by_rank, decoded, plain
 from crdtmesh.replication.outputs import Write
 from crdtmesh.replication.state.entries.events import AnyType
 
@@ -22,7 +24,7 @@ VALUES_BYTES_MAX: Final = 1024 * 1024
 
 
 class _Part(NamedTuple):
-    """The concurrent writes of one part, the winner first. `is_read` is False if a read shows another shape there."""
+    """The concurrent writes of one part, the winner first. `is_read` is False if a read shows none of them."""
 
     path: str
     cells: list[Cell]
@@ -33,7 +35,8 @@ def writes_of(data_type: AnyType, store: Any) -> tuple[Write, ...]:
     """Returns up to `WRITES_MAX` writes. Parts with a losing write come first, and then the most recent parts."""
     found: list[Write] = []
     left_bytes = VALUES_BYTES_MAX
-    for part in heapq.nlargest(WRITES_MAX, _parts(data_type, store, ""), key=_interest):
+    parts = _register(store) if data_type.name == REGISTER_TYPE else _parts(data_type, store, "")
+    for part in heapq.nlargest(WRITES_MAX, parts, key=_interest):
         for number, (time, replica_id, data) in enumerate(part.cells):
             fits = len(data) <= left_bytes
             left_bytes -= len(data) if fits else 0
@@ -46,12 +49,20 @@ def _interest(part: _Part) -> tuple[bool, Cell]:
     return len(part.cells) > 1 or not part.is_read, part.cells[0]
 
 
+def _register(store: Any) -> Iterator[_Part]:
+    """Yields an entry's register as a read sees it: a ballot outranks the clocks, and internal tags are hidden."""
+    yield _Part("", [(cell[0], cell[1], values.encode(plain(decoded(cell)))) for cell in by_rank(store)])
+
+
 def _parts(data_type: AnyType, store: Any, path: str) -> Iterator[_Part]:
     if data_type.name in (LWW_REGISTER.name, FWW_REGISTER.name):
         yield _Part(path, sorted(store.values(), reverse=data_type.name == LWW_REGISTER.name))
     elif data_type.name == LWW_MAP.name:
         for entry, cells in with_pauses(store.keys.items()):
             yield from _parts(LWW_REGISTER, cells, _below(path, str(values.decode(entry))))
+    elif data_type.name == ROW_TYPE:
+        for name, writes, is_read in field_writes(store):
+            yield _Part(_below(path, name), writes, is_read)
     elif data_type.name == OR_MAP.name:
         for entry, inner in with_pauses(store.keys.items()):
             yield from _parts(OR_MAP.type_of(entry), inner, _below(path, key_and_type(entry)[0]))

@@ -3,7 +3,10 @@
 import pytest
 
 from crdtmesh.crdts import Operation
-from crdtmesh.replication.explain.writes import VALUES_BYTES_MAX, WRITES_MAX
+from crdtmesh.crdts.core import values
+from crdtmesh.crdts.registers.register_lww import LWW_REGISTER
+from crdtmesh.replication.agreement.registers import CALLS_TAG, STAMP_BYTES, STAMPS_TAG
+from crdtmesh.replication.explain.writes import VALUES_BYTES_MAX, WRITES_MAX, writes_of
 from crdtmesh.testing import simulated
 from crdtmesh.wire.gen.crdtmesh.v1.cluster_pb2 import RemoveMemberRequest
 
@@ -82,3 +85,29 @@ async def test_large_map_lists_its_newest_keys_and_omits_values_beyond_the_limit
     assert ("big", True) == (big.part, big.is_omitted)
     assert WRITES_MAX - 1 == len(others)
     assert all(f"k{each.value}" == each.part and each.value >= 5 for each in others)
+
+
+@simulated(seeds=1)
+async def test_row_lists_its_creators_until_an_edit_and_then_only_its_editors(cluster):
+    def insert(**fields):
+        return Operation("insert", (fields,))
+
+    def edit(value):
+        return Operation("update", ({"note": value},))
+
+    client = cluster.client("n2")
+    await conflict(cluster, "Row", insert(note="a", age=1), insert(note="b"))
+    assert [("note", "n1", "b", True), ("note", "n3", "a", False), ("age", "n3", 1, True)] == await writes(client)
+    await conflict(cluster, "Row", edit("c"), edit("d"))
+    assert [("note", "n1", "d", True), ("note", "n3", "c", False)] == await writes(client)
+
+
+def test_write_with_the_highest_ballot_is_read_whatever_the_clocks_say_and_has_no_internal_tags():
+    def cell(time, node, ballot):
+        tags = {STAMPS_TAG: bytes([ballot]) * STAMP_BYTES, CALLS_TAG: b"internal"}
+        return time, node, values.encode(("url", node, tags))
+
+    found = writes_of(LWW_REGISTER, {1: cell(9, b"old", 1), 2: cell(5, b"new", 2)})
+    assert [(b"new", ("url", b"new", {}), True), (b"old", ("url", b"old", {}), False)] == [
+        (each.replica_id, values.decode(each.data), each.is_read) for each in found
+    ]

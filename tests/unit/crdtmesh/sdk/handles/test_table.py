@@ -14,7 +14,7 @@ from crdtmesh.testing import simulated
 from crdtmesh.wire.payloads import PayloadError
 from tests.unit.crdtmesh.sdk.handles.tables import TREE, Tree, at, idle
 
-pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore:no handler or program ran")]
+pytestmark = pytest.mark.slow
 
 TREES = [replace(TREE, id=f"t{number:03}") for number in range(100)]
 
@@ -94,13 +94,17 @@ async def test_update_many_has_a_result_for_each_entry_of_any_type(cluster):
 async def test_insert_many_keeps_its_level_and_its_session(cluster):
     session = Session()
     cluster.partition("n3")
+    with pytest.raises(CallTimeout) as unread:
+        await at(cluster, "n3", write="majority", timeout=2).insert_many(TREES)
+    assert "not_applied" == unread.value.outcome
+    assert None is await at(cluster, "n3").get("t099")
     with pytest.raises(CallTimeout) as late:
-        await at(cluster, "n3", write="majority", session=session, timeout=2).insert_many(TREES)
+        await at(cluster, "n1", write="all", session=session, timeout=2).insert_many(TREES)
     assert "unknown" == late.value.outcome
     with pytest.raises(CallTimeout):
-        await at(cluster, "n1", session=session, timeout=2).get("t099")
+        await at(cluster, "n3", session=session, timeout=2).get("t099")
     cluster.heal()
-    assert TREES[99] == await at(cluster, "n1", session=session, timeout=60).get("t099")
+    assert TREES[99] == await at(cluster, "n3", session=session, timeout=60).get("t099")
 
 
 @dataclass

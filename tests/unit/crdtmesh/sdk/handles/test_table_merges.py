@@ -12,7 +12,7 @@ from crdtmesh.testing import simulated
 from crdtmesh.wire.payloads import PayloadError, UnreadableAnswer
 from tests.unit.crdtmesh.sdk.handles.tables import TREE, Tree, at, idle
 
-pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore:no handler or program ran")]
+pytestmark = pytest.mark.slow
 
 
 @dataclass
