@@ -129,8 +129,7 @@ class BoundedCounter(DotFunType[Sums]):
     **Reclaim** only the rights of a replica that is permanently gone, such as a node whose machine is lost. Do it on
     one node only, and only after that node has received all updates of the lost replica, which takes seconds. Then the
     count never falls below zero. Rights are not reclaimed after a timeout, because an unreachable node may still be
-    spending them. `crdtmesh state explain` names the node of each replica id that it is linked with; `?` means an
-    earlier run or an unreachable node. If these conditions were not met:
+    spending them. `crdtmesh state explain` names the node of each replica id. If these conditions were not met:
 
     - If the replica was still running, or some of its updates were still in flight, the reclaiming node owes what the
       replica spent, and can spend again once increments have paid the debt. The replica itself cannot decrement until
