@@ -120,6 +120,18 @@ async def test_voters_without_a_set_clock_do_not_extend_expiry(cluster):
     assert [("n1", "in time"), ("n2", "in time")] == sorted(RAN)
 
 
+@on_farm(per_node=True)
+async def test_new_work_does_not_expire_while_most_voters_lack_a_set_clock(cluster):
+    await cut_power(cluster, "8h", unset=["n2", "n3"])
+    await cluster.advance("2m")
+    for node in cluster.names:
+        await cluster.client(node).send(SYSTEM, "gateway", "open", "new", node=node, delay="1m", expires="10m")
+    await cluster.advance(50)
+    assert [] == RAN
+    await cluster.advance(20)
+    assert [(node, "new") for node in cluster.names] == sorted(RAN)
+
+
 @on_farm(per_node=True, count=1)
 async def test_expiring_work_waits_for_a_clock_that_is_set_soon_after_the_start(cluster):
     await cluster.client("n1").send(SYSTEM, "gateway", "open", "in time", node="n1", delay=10, expires="30m")

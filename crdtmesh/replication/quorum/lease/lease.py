@@ -396,7 +396,10 @@ class Lease:
             self._shortest_ns = {peer: took_ns for peer, took_ns in self._shortest_ns.items() if peer in voters}
         is_linked_to_all = not voters.difference(self._kernel.outbox.peers, (self._kernel.node,))
         self.whole_ns = min(self.whole_ns, self._kernel.now_ns) if is_linked_to_all else NEVER_NS
-        self.clock.follow(voters, is_voter=self._kernel.node in voters, now_ns=self._kernel.now_ns)
+        kernel = self._kernel
+        self.clock.follow(
+            voters, is_voter=kernel.node in voters, now_ns=kernel.now_ns, is_counted=kernel.is_clock_counted
+        )
 
     def _notice_expiry(self) -> None:
         """Ends the lease if it has expired.
