@@ -6,6 +6,7 @@ import sys
 
 import pytest
 
+from crdtmesh.sdk import InvalidRequest, sync
 from tests.interop.released import PREVIOUS, has_release
 from tests.interop.versions import Versions
 from tests.sdks.programs import build_source
@@ -147,3 +148,19 @@ async def test_new_options_are_refused_at_a_node_of_the_previous_release(command
     assert 0 == ran.returncode, ran.stderr
     errors = dict(zip(REQUESTS, ran.stdout.splitlines(), strict=True))
     assert {} == {request: error for request, error in errors.items() if "upgrade them" not in error}
+
+
+async def test_blocking_client_refuses_an_expiry_on_its_own_sockets_too(tmp_path, tmp_path_factory):
+    def publish(address):
+        with sync.Client(address) as client:
+            for _ in range(50):  # after a few calls, the client uses a socket in the calling thread
+                client.publish("s", "t")
+                with pytest.raises(InvalidRequest, match="upgrade them"):
+                    client.publish("s", "t", expires=60)
+
+    mesh = Versions(tmp_path, tmp_path_factory.getbasetemp())
+    try:
+        await mesh.start("a", PREVIOUS)
+        await asyncio.to_thread(publish, mesh.nodes["a"].grpc)
+    finally:
+        await mesh.kill()
