@@ -1,6 +1,7 @@
 """A burst of state operations from one client, on the simulated cluster."""
 
 import asyncio
+from unittest import mock
 
 import pytest
 
@@ -46,6 +47,23 @@ async def test_burst_has_no_unknown_outcomes(cluster, timeout_s, is_complete):
     assert is_complete == (not errors)
     assert all(each.outcome == "not_applied" and "timeout=" in str(each) for each in errors)
     assert BURST - len(errors) == await cluster.client().counter("s", "visits").get()
+
+
+@simulated(System("s"), seeds=1, count=1)
+async def test_burst_of_table_writes_keeps_to_the_limit(cluster):
+    call, counts = UnaryCalls.call, [0]
+
+    async def counted(self, method, request, **options):
+        counts.append(counts[-1] + 1)
+        try:
+            return await call(self, method, request, **options)
+        finally:
+            counts.append(counts[-1] - 1)
+
+    trees = cluster.client().table("s", "trees", key="id")
+    with mock.patch.object(UnaryCalls, "call", counted):
+        await asyncio.gather(*(trees.insert_many([{"id": str(number)}]) for number in range(3 * LIMIT)))
+    assert LIMIT == max(counts)
 
 
 @simulated(System("s"), seeds=1, count=1)

@@ -35,7 +35,14 @@ from crdtmesh.sdk.transport import multiplex
 from crdtmesh.sdk.transport.multiplex import CALLS_AT_ONCE, Parts, UnaryStream
 from crdtmesh.sdk.transport.unary import STREAMED_BYTES_MAX, STREAMED_FROM, UnaryCalls
 from crdtmesh.wire.framed import MESSAGE_SIZE_BYTES_MAX
-from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, actors_pb2_grpc, shortcuts_pb2, state_pb2_grpc
+from crdtmesh.wire.gen.crdtmesh.v1 import (
+    actors_pb2,
+    actors_pb2_grpc,
+    cluster_pb2,
+    cluster_pb2_grpc,
+    shortcuts_pb2,
+    state_pb2_grpc,
+)
 from crdtmesh.wire.gen.crdtmesh.v1 import state_pb2 as pb
 from tests.waits import HANG_S
 
@@ -75,6 +82,17 @@ class SlowJobs(actors_pb2_grpc.ActorsServicer):
         return actors_pb2.JobState(phase="done")
 
 
+class SlowSync(cluster_pb2_grpc.ClusterServicer):
+    """A fake `Cluster` service whose `Sync` ends with an event."""
+
+    def __init__(self, is_complete: asyncio.Event) -> None:
+        self._is_complete = is_complete
+
+    async def Sync(self, request: Any, context: Any) -> Any:  # noqa: N802
+        await self._is_complete.wait()
+        return cluster_pb2.SyncResponse(complete=True)
+
+
 class Contract:
     """A fake user service that accepts every method."""
 
@@ -106,7 +124,9 @@ async def served(request: pytest.FixtureRequest) -> AsyncIterator[Served]:
     service = Service("crdtmesh.v1.State", lambda server: state_pb2_grpc.add_StateServicer_to_server(words, server))
     jobs = SlowJobs()
     actors = Service("crdtmesh.v1.Actors", partial(actors_pb2_grpc.add_ActorsServicer_to_server, jobs))
-    server = GrpcServer([service, actors], on_rejected=lambda *_: None, access=Access("home"), changing=Contract())
+    add_cluster = partial(cluster_pb2_grpc.add_ClusterServicer_to_server, SlowSync(jobs.have_ended))
+    services = [service, actors, Service("crdtmesh.v1.Cluster", add_cluster)]
+    server = GrpcServer(services, on_rejected=lambda *_: None, access=Access("home"), changing=Contract())
     with tempfile.TemporaryDirectory(prefix="many") as folder:
         await server.start(host="127.0.0.1", port=0, socket_path=Path(folder) / "n.sock")
         if request.param == "elsewhere":
@@ -151,6 +171,21 @@ async def test_long_polls_have_their_own_limit_and_do_not_block_other_calls(
     served.jobs.have_ended.set()
     assert ["done"] * 4 == [state.phase for state in await polls]
     assert "done" == (await poll()).phase
+
+
+async def test_wait_for_absent_members_does_not_block_other_calls(
+    served: Served, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("crdtmesh.edge.grpc_api.server.multiplex.IN_FLIGHT_MAX", 2)
+    sync = partial(served.calls.call, "Cluster.Sync", cluster_pb2.SyncRequest(), timeout_s=10)
+    waits = asyncio.gather(*(sync() for _ in range(4)))
+    await asyncio.sleep(0)
+
+    for word in ("in the same batch", "in a later batch"):
+        assert word == await served.get(word)
+
+    served.jobs.have_ended.set()
+    assert all(response.complete for response in await waits)
 
 
 async def test_node_receives_the_first_calls_while_the_next_are_being_made(
