@@ -1,0 +1,20 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { Admission } from '../dist/admission.js'
+import { Actors } from '../dist/wire/crdtmesh/v1/actors_pb.js'
+import { Cluster } from '../dist/wire/crdtmesh/v1/cluster_pb.js'
+import { State } from '../dist/wire/crdtmesh/v1/state_pb.js'
+
+test('locks, cancellations and long polls do not wait for a burst of other calls', async () => {
+  const admission = new Admission()
+  const take = (method, request) => admission.slotsFor(method, request)?.take(1)
+  for (let count = 0; count < 256; count++) take(Actors.method.invoke, {})
+
+  assert.equal(take(State.method.compareAndSet, { key: { key: 'lock/till' } }), undefined)
+  assert.equal(take(State.method.update, { key: { key: 'lock-queue/till' } }), undefined)
+  assert.equal(take(Actors.method.cancelCall, {}), undefined)
+  assert.equal(take(Actors.method.job, { cancel: true }), undefined)
+  assert.equal(take(Actors.method.job, { waitMs: 1 }), undefined)
+  assert.equal(take(Cluster.method.sync, {}), undefined)
+  await assert.rejects(take(State.method.compareAndSet, { key: { key: 'stock' } }), { outcome: 'not_applied' })
+})
