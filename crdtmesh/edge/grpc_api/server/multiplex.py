@@ -37,10 +37,11 @@ IN_FLIGHT_MAX: Final = 1_024
 LONG_POLLS_MAX: Final = 100_000
 """The limit of long polls on one stream: one for each job that a mesh can store. Further polls are refused.
 
-Long polls do not count toward `IN_FLIGHT_MAX`, because the client's other calls would then wait for jobs or locks.
+Long polls do not count toward `IN_FLIGHT_MAX`, because the client's other calls would then wait for jobs, locks or
+absent members.
 """
 
-_LONG_POLL_METHODS: Final = ("crdtmesh.v1.Actors/Job", "crdtmesh.v1.State/AwaitLock")
+_LONG_POLL_METHODS: Final = ("crdtmesh.v1.Actors/Job", "crdtmesh.v1.State/AwaitLock", "crdtmesh.v1.Cluster/Sync")
 
 APART_CALLS_MIN: Final = 32
 """After this many batched calls, if they are at least half of those in flight, reading yields to the event loop.
