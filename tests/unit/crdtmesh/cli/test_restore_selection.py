@@ -9,7 +9,9 @@ from crdtmesh.replication.outputs import EntryKey
 
 def test_renamed_actor_and_template_are_found_under_their_new_names() -> None:
     ann, till = (EntryKey("shop", key, "LWWRegister") for key in (entry_key("ann", "basket"), "desk"))
-    saved = SimpleNamespace(keys=lambda _, prefix: [key for key in (ann, till) if key.key.startswith(prefix)])
+    saved = SimpleNamespace(
+        streams=lambda _: [], keys=lambda _, prefix: [key for key in (ann, till) if key.key.startswith(prefix)]
+    )
     actors = [
         SimpleNamespace(system="shop", name="cart", other_names=("basket",)),
         SimpleNamespace(system="shop", name="till", other_names=("desk",)),

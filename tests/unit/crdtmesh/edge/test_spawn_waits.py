@@ -26,7 +26,7 @@ class Engine:
     """A fake engine that knows no template until its host has connected."""
 
     def __init__(self, *, awaits_host: bool) -> None:
-        instances = SimpleNamespace(kind=self.kind, spawnable=self.spawn)
+        instances = SimpleNamespace(kind=self.kind, spawnable=self.spawn, check_not_per_node=lambda *_, **__: None)
         self.runtime = SimpleNamespace(startup=SimpleNamespace(awaits_host=awaits_host), instances=instances)
         self.looks = 0
 
