@@ -29,12 +29,7 @@ _FENCE: Final = re.compile(r"(^ *```.*?^ *```$)", re.MULTILINE | re.DOTALL)
 
 # Pages for contributors would crowd the guides out of the search results.
 _NOT_SEARCHED: Final = "---\nsearch:\n  exclude: true\n---\n"
-_FOR_CONTRIBUTORS: Final = (
-    "docs/internals",
-    "docs/reference/rules.md",
-    "simulations",
-    "tests",
-)
+_FOR_CONTRIBUTORS: Final = ("docs/internals", "simulations", "tests")
 
 
 def staged_path(source: Path) -> Path:

@@ -13,19 +13,16 @@ from pathlib import Path
 from typing import Final
 
 ROOT: Final = Path(__file__).resolve().parent.parent
-sys.path.append(str(ROOT))  # for `simulations` and `tests`, which are not installed
+sys.path.append(str(ROOT))  # for `tests`, which is not installed
 
 from reference.actor_kinds import actor_kinds  # noqa: E402
 from reference.commands import commands, settings  # noqa: E402
 from reference.data_types import data_types  # noqa: E402
-from reference.evidence import evidence  # noqa: E402
 from reference.http import http  # noqa: E402
 from reference.membership import membership  # noqa: E402
 from reference.metrics import metrics  # noqa: E402
 from reference.python_sdk import python_sdk, python_states  # noqa: E402
-from reference.rules import rules  # noqa: E402
 from reference.services import services  # noqa: E402
-from reference.simulator import simulator  # noqa: E402
 from reference.warnings import warnings  # noqa: E402
 
 TARGET: Final = ROOT / "docs" / "reference"
@@ -33,30 +30,21 @@ NOTE: Final = "Generated from the code by `scripts/generate_reference.py`."
 
 
 def pages() -> dict[str, str]:
-    """Returns the text of each generated page, by its path relative to the folder."""
+    """Returns the text of each generated page, by its file name."""
     made = {
         "settings.md": ("Settings", settings),
         "commands.md": ("Commands", commands),
         "python.md": ("Python SDK", python_sdk),
         "python-states.md": ("Python state classes", python_states),
+        "types.md": ("Replicated data types", data_types),
         "actor-kinds.md": ("Features by kind of actor", actor_kinds),
         "grpc.md": ("gRPC services", services),
         "http.md": ("JSON over HTTP", http),
         "membership.md": ("Gossip library API", membership),
         "warnings.md": ("Warnings in the log", warnings),
         "metrics.md": ("Metrics", metrics),
-        "rules.md": ("Protocol rules", rules),
-        "../internals/simulator.md": ("Simulator faults and checks", simulator),
-        "evidence.md": ("Simulation record, attacks and anomalies", evidence),
     }
-    texts = {name: f"# {title}\n\n{text().strip()}\n" for name, (title, text) in made.items()}
-    texts |= {f"types/{name}": text for name, text in data_types().items()}
-    return {name: _with_note(text) for name, text in texts.items()}
-
-
-def _with_note(page: str) -> str:
-    title, _, body = page.partition("\n\n")
-    return f"{title}\n\n{NOTE}\n\n{body}"
+    return {name: f"# {title}\n\n{NOTE}\n\n{text().strip()}\n" for name, (title, text) in made.items()}
 
 
 def generated_files(folder: Path) -> list[Path]:
@@ -68,8 +56,8 @@ def write(folder: Path, texts: dict[str, str]) -> None:
     """Replaces the generated pages in a folder."""
     for path in generated_files(folder):
         path.unlink()
+    folder.mkdir(parents=True, exist_ok=True)
     for name, text in texts.items():
-        (folder / name).parent.mkdir(parents=True, exist_ok=True)
         (folder / name).write_text(text)
 
 

@@ -3,23 +3,26 @@
 from __future__ import annotations
 
 import inspect
+import re
+from typing import Final
 
 from crdtmesh.crdts import registry
 from reference.markdown import doc_of, table
 
+_NAMES: Final = """\
+Each CRDT has the same name everywhere: `registry.get("ORSet")` in the library, `ORSet` in the SDKs, \
+`--type ORSet` in the shell, `crdtmesh.v1.ORSet` in `ActorSettings.state_type`.
+"""
 
-def data_types() -> dict[str, str]:
-    """Returns a page for each type and an index page, as texts by file name."""
-    found, rows = {}, []
+_HEADING: Final = re.compile(r"^(?=#+ )", re.MULTILINE)
+
+
+def data_types() -> str:
+    """Returns the page of all types: an overview, a section for each type, and what they have in common."""
+    rows, sections = [], []
     for name in registry.names():
-        kind = type(registry.get(name))
-        page, text = f"{kind.__module__.rpartition('.')[2]}.md", inspect.cleandoc(kind.__doc__ or "")
-        found[page] = f"# {name}\n\n{text}\n"
-        rows.append((f"[{name}]({page})", " ".join(text.partition("\n\n")[0].split())))
-    names = (
-        'Each CRDT has the same name everywhere: `registry.get("ORSet")` in the library, `ORSet` in the SDKs, '
-        "`--type ORSet` in the shell, `crdtmesh.v1.ORSet` in `ActorSettings.state_type`.\n"
-    )
-    more = doc_of("crdtmesh/crdts/__init__.py").partition("\n## ")[2]
-    found["README.md"] = f"# Replicated data types\n\n{names}\n{table(('type', 'description'), rows)}\n## {more}\n"
-    return found
+        text = inspect.cleandoc(type(registry.get(name)).__doc__ or "")
+        rows.append((f"[{name}](#{name.lower()})", " ".join(text.partition("\n\n")[0].split())))
+        sections.append(f"## {name}\n\n{_HEADING.sub('#', text)}\n")
+    common = doc_of("crdtmesh/crdts/__init__.py").partition("\n## ")[2]
+    return "\n".join((_NAMES, table(("type", "description"), rows), *sections, f"## {common}"))

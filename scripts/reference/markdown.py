@@ -58,11 +58,6 @@ def methods(path: str, owner: str) -> Iterator[Callable]:
     return _callables(found.body)
 
 
-def callables(path: str) -> Iterator[Callable]:
-    """The public functions of a module."""
-    return _callables(_tree(path).body)
-
-
 def attributes(path: str, owner: str) -> Iterator[tuple[str, ast.expr | None, str]]:
     """Yields the name, default and docstring of each field of a class that has a docstring below it."""
     (found,) = (node for node in _tree(path).body if isinstance(node, ast.ClassDef) and node.name == owner)

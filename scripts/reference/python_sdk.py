@@ -50,7 +50,7 @@ Import `PayloadError`, a `ValueError`, and its subclass `UnreadableAnswer` from 
 
 _STATES: Final = """
 These are the classes of `ctx.state` in an actor with [CRDT state](../guides/actors.md#crdt-state). Import them from
-`crdtmesh.sdk`. [Data types](types/README.md) explains how each type merges.
+`crdtmesh.sdk`. [Data types](types.md) explains how each type merges.
 """
 
 # The usual name of an instance, for the headings of its methods. Other classes use their own name.

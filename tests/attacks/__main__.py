@@ -1,6 +1,6 @@
 """`python -m tests.attacks [--json]`: runs the tests of each attack in the table and reports which are defended.
 
-Exits with 0 if all tests pass. `--markdown` prints the table for docs/reference/evidence.md.
+Exits with 0 if all tests pass.
 """
 
 from __future__ import annotations
@@ -42,11 +42,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     """Runs the command line; returns the exit status."""
     parser = argparse.ArgumentParser(prog="python -m tests.attacks", description=__doc__)
     parser.add_argument("--json", action="store_true", help="print the figures as one line of JSON")
-    parser.add_argument("--markdown", action="store_true", help="print the table, and run nothing")
     given = parser.parse_args(arguments)
-    if given.markdown:
-        print(markdown(), end="")
-        return 0
     verdicts = Verdicts()
     tests = sorted({test for row in ROWS for test in row.tests})
     quiet = ["-q", "--no-header", "-p", "no:cacheprovider", "--rootdir", str(ROOT)]
@@ -67,22 +63,6 @@ def main(arguments: Sequence[str] | None = None) -> int:
         limits = sum(bool(row.limit) for row in shown)
         print(f"{len(shown) - limits} of {len(ROWS)} defended, {limits} documented limits")
     return 0 if len(shown) == len(ROWS) else 1
-
-
-def markdown() -> str:
-    """Renders the table for docs/reference/evidence.md."""
-    lines = [
-        "## Attacks",
-        "",
-        "`python -m tests.attacks --json` runs the tests of all rows.",
-        "",
-        "| attack | defence | known remaining risk | tests |",
-        "|---|---|---|---|",
-    ]
-    for row in ROWS:
-        tests = ", ".join(f"[`{name}`](../../{path})" for path, _, name in (test.partition("::") for test in row.tests))
-        lines.append(f"| {row.attack} | {row.guard} | {row.limit or 'none'} | {tests} |")
-    return "\n".join(lines) + "\n"
 
 
 if __name__ == "__main__":

@@ -20,23 +20,22 @@ from tests.mutations.faults import CRDTS
 from tests.property import test_crdt_forms, test_crdt_laws, test_crdt_nested, test_crdt_specifications, test_crdts_codec
 from tests.property.strategies import OPERATIONS
 
-_PAGES = (Path(__file__).parents[2] / "docs" / "reference" / "types").glob("*.md")
-PAGES = {text.partition("\n")[0]: text for text in (path.read_text() for path in _PAGES)}
-OVERVIEW = PAGES["# Replicated data types"]
+OVERVIEW, *_SECTIONS = (Path(__file__).parents[2] / "docs" / "reference" / "types.md").read_text().split("\n## ")
+SECTIONS = {text.partition("\n")[0]: text for text in _SECTIONS}
 
 
 def _is_in(module: Any) -> Callable[[str], bool]:
     return lambda name: name in module.EACH_TYPE.args[1]
 
 
-def _has_page(name: str) -> bool:
-    """Returns whether the type's page lists every operation and its value, and has a diagram
+def _has_section(name: str) -> bool:
+    """Returns whether the type's section lists every operation and its value, and has a diagram
     of concurrent operations.
     """
-    page = PAGES.get(f"# {name}", "")
-    is_whole = "─ sync" in page and "reads as" in page.lower()
+    text = SECTIONS.get(name, "")
+    is_whole = "─ sync" in text and "reads as" in text.lower()
     operations = registry.get(name).operations.items()
-    return is_whole and all(f"`{operation}({', '.join(names)})`" in page for operation, names in operations)
+    return is_whole and all(f"`{operation}({', '.join(names)})`" in text for operation, names in operations)
 
 
 def _has_faults(name: str) -> bool:
@@ -57,7 +56,7 @@ REQUIREMENTS: dict[str, Callable[[str], bool]] = {
     "codec tests": _is_in(test_crdts_codec),
     "JSON and protobuf form": _is_in(test_crdt_forms),
     "live object": lambda name: name in LIVE_TYPES or name == "Row",  # it is the state of no actor
-    "page of the reference": _has_page,
+    "section of the reference": _has_section,
     "row of the overview": lambda name: f"[{name}](" in OVERVIEW,
     "planted faults": _has_faults,
 }

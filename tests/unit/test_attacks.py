@@ -36,13 +36,8 @@ def test_every_rule_has_a_file_and_a_test() -> None:
         assert f"def {name}(" in (ROOT / path).read_text(), row.question
 
 
-def test_every_limit_is_in_the_security_policy() -> None:
-    policy = (ROOT / "SECURITY.md").read_text()
+def test_security_policy_lists_exactly_the_remaining_risks() -> None:
+    section = (ROOT / "SECURITY.md").read_text().partition("## Known attacks\n")[2]
+    listed = [line for line in section.splitlines() if line.startswith("| ")][1:]
 
-    for word, row in (
-        ("replays", "Message replay"),
-        ("declare others dead", "Speaking for others"),
-        ("spawn", "Flood of"),
-    ):
-        assert any(found.attack.startswith(row) and found.limit for found in ROWS)
-        assert word in policy
+    assert [f"| {row.attack} | {row.limit} |" for row in ROWS if row.limit] == listed
