@@ -20,7 +20,7 @@ from simulations.planted.detection import detection_command
 from simulations.planted.mutations import BUGS, TRIES, as_dict, try_all
 from simulations.runs.fresh import TRACES, fresh_command
 from simulations.runs.ranges import RangeOptions, Runner, run_range
-from simulations.runs.recording import fixed_command, open_command, record_command
+from simulations.runs.recording import fixed_command, open_command, record_command, summary_command
 from simulations.runs.results import ResultFile, origin
 from simulations.runs.run import RunOptions, RunResult, collect_rarely, plan_of, simulate
 from simulations.runs.seed_range import SeedRange
@@ -129,6 +129,7 @@ for command in (
     open_command,
     record_command,
     show,
+    summary_command,
 ):
     main.add_command(command)
 

@@ -240,7 +240,7 @@ voters.not_handed_over
   > Nothing, while a majority is running: it replaces the node after three minutes.
 
 rights.stranded rights.not_handed_on
-    The node stopped with [rights of bounded counters](reference/types/counter_bounded.md) that no peer accepted.
+    The node stopped with [rights of bounded counters](reference/types.md#boundedcounter) that no peer accepted.
   > Start the node again, so that it reclaims the rights. If it is gone permanently, run `crdtmesh state reclaim`.
 
 rights.claimed_elsewhere

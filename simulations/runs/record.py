@@ -1,4 +1,4 @@
-"""The cumulative record of all fresh seeds that ran for a release, and its summaries for the README and the manual.
+"""The cumulative record of all fresh seeds that ran for a release, and its summaries for the README and the shell.
 
 A range stays in the record whether it passed, failed or was abandoned. A bound on the failure rate is claimed only for
 the first range of each plan size whose length was fixed in advance. Stopping at a convenient time, or drawing ranges
@@ -21,7 +21,7 @@ from simulations.runs.report import Report
 from simulations.runs.results import Origin
 
 RECORD: Final = Path("tests", "simulation", "record.json")
-README_LINK: Final = "(docs/reference/evidence.md#record-of-the-simulator)"
+README_LINK: Final = "(simulations/README.md#long-ranges)"
 """The link that identifies the record's line in the README."""
 CONFIDENCE: Final = 0.95
 APPLICATIONS: Final = "applications"
@@ -187,7 +187,7 @@ def _by_kind(record: Record) -> tuple[Record, Record]:
 
 
 def as_markdown(record: Record) -> str:
-    """Returns the record's section of the reference, which `make reference` writes."""
+    """Returns the totals of all ranges, and the bounds on the rate of failing runs."""
     bounds = [
         f"- The planned range {_kind(each)}, seeds {_seeds(each)} at commit `{each.commit[:8]}`, had "
         f"{len(each.failures)} failing. That bounds the rate of failing runs at its commit by "
@@ -205,16 +205,6 @@ def as_markdown(record: Record) -> str:
         **_totals([each for each in record if each.faults]),
     }
     parts = [
-        "## Record of the simulator\n",
-        (
-            "This sums up the fresh seeds of [the simulator](../../simulations/README.md) and of the "
-            "[generated applications](../../tests/applications/README.md) for this release. "
-            f"[`{RECORD.name}`](../../{RECORD.as_posix()}) lists each range, and the cause of each failure.\n"
-        ),
-        (
-            "The results hold for their [faults and checks](../internals/simulator.md), not for other faults or for "
-            "production. The table's times, calls and faults are the simulator's.\n"
-        ),
         *(f"{bound}\n" for bound in bounds),
         "| All ranges | |\n|---|---|",
         *(f"| {name} | {value} |" for name, value in totals.items()),

@@ -1,4 +1,4 @@
-"""The commands `record`, which runs a range of a planned length and adds it to the record, and `fixed`.
+"""The commands `record`, which runs a range of a planned length and adds it to the record, `fixed` and `summary`.
 
 The range may be run in pieces, on one machine or on many, because its results are kept in a file (`results`).
 """
@@ -12,7 +12,15 @@ from typing import Final
 import click
 
 from simulations.runs.ranges import RangeOptions, run_range
-from simulations.runs.record import RecordedRange, read_record, readme_sentence, require_fresh, with_range, write_record
+from simulations.runs.record import (
+    RecordedRange,
+    as_markdown,
+    read_record,
+    readme_sentence,
+    require_fresh,
+    with_range,
+    write_record,
+)
 from simulations.runs.report import Report
 from simulations.runs.results import ROOT, Origin, ResultFile, merge, origin
 from simulations.runs.run import RunOptions
@@ -52,7 +60,7 @@ def record_command(  # noqa: PLR0913 - one parameter for each option of the comm
 ) -> None:
     """Runs a range, in pieces if need be, and adds it to tests/simulation/record.json and the README.
 
-    `make reference` generates the record's reference page.
+    The command `summary` prints the totals of all ranges.
 
     Exit codes: 0 all guarantees held, 1 a guarantee was violated, 2 wrong usage, 3 seeds are missing.
     """
@@ -92,6 +100,12 @@ def open_command(seed: int, symptom: str) -> None:
     """Describes the open failure of a SEED. The README quotes the SYMPTOM."""
     with _editing_failure(seed) as failed:
         failed.symptoms[str(seed)] = symptom
+
+
+@click.command(name="summary")
+def summary_command() -> None:
+    """Prints the record's totals, the faults that no run drew, and the bounds on the rate of failing runs."""
+    click.echo(as_markdown(read_record(ROOT)), nl=False)
 
 
 @contextlib.contextmanager

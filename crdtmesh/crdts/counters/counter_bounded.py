@@ -23,7 +23,7 @@ including those that arrive later, are attributed to its *heir*, and transitivel
 has one holder, so the rights still add up to the value. Of two concurrent claims, the same one wins everywhere (the
 later in causal order, then the greater id). The other replica loses the rights when it receives the winning claim, and
 owes the amount that it has already spent. The winner can use that amount only to pay the debt
-(`docs/internals/decisions/crdts`).
+(`docs/internals/design/crdts.md`).
 
 A claim is encoded as a transfer to an unused id that is derived from the lost replica's id. The row format therefore
 needs no field for claims: versions without `reclaim` read the same value, and allow nobody to spend more.
@@ -111,7 +111,7 @@ class BoundedCounter(DotFunType[Sums]):
     `keep_stock`, a voter or non-voter keeps its rights at every stop, so that it has some to reclaim. Its peers cannot
     spend them while it is off. It still transfers them if it leaves, or if its storage is lost with it.
 
-    Nodes [fetch and spread rights](../../guides/state.md#selling-offline-without-overselling) automatically.
+    Nodes [fetch and spread rights](../guides/state.md#selling-offline-without-overselling) automatically.
 
     **A node that never comes back** leaves its rights stranded: they count in the value, and nobody can spend them
     until you reclaim them. `crdtmesh state reclaim` does that in all counters, for members that were removed, replaced

@@ -250,16 +250,16 @@ class YDocument:
     the document open brings it back. A client that sends only its changes must read the entry again after a `clear`,
     because changes of the removed content stay invisible.
 
-    An update must be smaller than 8 MiB. A document can have 64 MiB ([configurable](../settings.md)) and 4,096 named
+    An update must be smaller than 8 MiB. A document can have 64 MiB ([configurable](settings.md)) and 4,096 named
     texts, maps and arrays, and a plain value in it 100 levels; anything larger is rejected. A node writes only the
     changed parts to disk. Nodes merge updates, so that a document is about as large as a Yjs library's encoding of it.
     Each deletion leaves a permanent tombstone of a few bytes.
 
-    Use [Text](text.md) for plain text that actors and commands edit by index, and `YDocument` for editors. No key of an
+    Use [Text](#text) for plain text that actors and commands edit by index, and `YDocument` for editors. No key of an
     `ORMap`, `UWMap` or `RWMap` can hold one.
 
     Nodes need no library for it: updates are checked, joined and put together by [our own
-    code](../../internals/decisions/crdts/documents-need-no-library.md).
+    code](../internals/design/crdts.md#yjs-documents).
     """
 
     name: Final = "YDocument"

@@ -18,7 +18,7 @@ import { watch } from './watch.js'
 import { State, StateKeySchema, type SwapResponseSchema } from './wire/crdtmesh/v1/state_pb.js'
 import { type Data, Level } from './wire/crdtmesh/v1/values_pb.js'
 
-/** An operation and its arguments, such as `['add', 'milk']`. docs/reference/types lists them for each type. */
+/** An operation and its arguments, such as `['add', 'milk']`. docs/reference/types.md lists them for each type. */
 export type Operation = readonly [name: string, ...values: Value[]]
 
 /** Like `Operation`, but a value may also have the type of an interface. */

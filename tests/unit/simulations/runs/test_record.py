@@ -62,7 +62,7 @@ def test_clean_range_hides_no_earlier_failure_and_gets_no_bound(root: Path) -> N
     assert ("before", "after") == (before, after)
     assert sentence.startswith("For this release, 10 ")
     assert sentence.endswith("found 1 failure of the product. Still open: a failure that is not diagnosed (seed 3).")
-    assert "| runs of the simulator | 10 |" in as_markdown(read_record(root))
+    assert "| runs of the simulator | 10 |" in CliRunner().invoke(recording.summary_command).output
     assert [1, 0] == [each.lost for each in read_record(root)]
     [bound] = bounds(root)
     assert "seeds 1 to 4" in bound
