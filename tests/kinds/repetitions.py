@@ -1,6 +1,6 @@
 """Whether a write is applied once: for each kind of caller, kind of target, and cause of a repetition.
 
-`test_repetitions.py` runs each cell, and compares `docs/reference/applied-once.md` with this data.
+`test_repetitions.py` runs each cell, and compares `docs/concepts/guarantees.md` with this data.
 """
 
 from enum import Enum

@@ -1,4 +1,4 @@
-"""The order in which durable calls start, for each kind of sender: docs/guides/durable-calls.md, "Order"."""
+"""The order in which durable calls start, for each kind of sender: docs/guides/durable-work.md, "Order"."""
 
 import asyncio
 import re
@@ -105,7 +105,7 @@ def test_calls_for_the_backlog_of_a_projection_start_in_the_order_of_its_events(
 
 
 def test_remedy_of_the_manual_keeps_the_order_across_a_retry():
-    page = (Path(__file__).parents[2] / "docs/guides/durable-calls.md").read_text()
+    page = (Path(__file__).parents[2] / "docs/guides/durable-work.md").read_text()
     program = re.search(r"## Order\n.*?```python\n(.*?)```", page, re.DOTALL)[1]
     system, attempts = System(SYSTEM), []
 

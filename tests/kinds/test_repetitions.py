@@ -292,6 +292,6 @@ def test_requested_work_is_applied_once_however_its_node_has_parted(part):
 
 
 def test_manual_has_every_cell():
-    page = pathlib.Path(__file__).parents[2] / "docs/reference/applied-once.md"
+    page = pathlib.Path(__file__).parents[2] / "docs/concepts/guarantees.md"
 
     assert f"\n\n{markdown()}\n" in page.read_text()
