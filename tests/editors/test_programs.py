@@ -47,8 +47,6 @@ def programs(tmp_path_factory: pytest.TempPathFactory) -> Path:
     for page in (ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))):
         place = folder / re.sub(r"\W", "_", str(page.relative_to(ROOT).with_suffix(""))).lower()
         place.mkdir()
-        if page.name == "calling.md":  # it continues that page's example
-            save_programs(page.with_name("actors.md"), place, "127.0.0.1:9980")
         save_programs(page, place, "127.0.0.1:9980")
         generate_classes(page, place)
         if not list(place.glob("*.py")):

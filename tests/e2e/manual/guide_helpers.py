@@ -18,7 +18,7 @@ STARTS = "crdtmesh up "
 # These commands only read. They are repeated until they agree, because effects and replication are asynchronous.
 READS = tuple(f"crdtmesh {name}" for name in ("state get", "sql", "history", "members", "status"))
 # Pages that continue the example of another page, and are tested with it.
-CONTINUATIONS = {"guides/actors.md": ("guides/instances.md", "guides/calling.md")}
+CONTINUATIONS = {"guides/actors.md": ("guides/instances.md",)}
 
 
 async def check(machine: Machine, line: str, expected: list[str]) -> None:
