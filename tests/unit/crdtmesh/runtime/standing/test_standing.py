@@ -98,6 +98,6 @@ def test_sleep_does_not_hide_an_earlier_downtime(before, absence):
 
 @pytest.mark.parametrize("standing", Standing)
 def test_manual_shows_the_table(standing):
-    page = (Path(__file__).parents[5] / "docs/operations/joining.md").read_text()
+    page = (Path(__file__).parents[5] / "docs/operations/voters.md").read_text()
     (row,) = [line for line in page.splitlines() if line.startswith(f"| `{standing.value}` |")]
     assert row.endswith(" | ".join(rule.value for rule in RULES[standing].values()) + " |")
