@@ -36,7 +36,7 @@ async def migration(bed):
         with pytest.raises(KubectlFailed, match=r"spec\.scope.*immutable"):
             await bed.install_controller()
 
-        manual = (ROOT / "docs/reference/spawn.md").read_text()
+        manual = (ROOT / "docs/guides/spawn.md").read_text().split("\n## Replacing Spawn's operator\n")[1]
         commands, importer = re.findall(r"```\w+\n(.*?)```", manual, re.DOTALL)[:2]
         files = await run_commands(bed, commands)
 

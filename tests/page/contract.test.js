@@ -77,7 +77,8 @@ test("the manual's live page follows a counter, and reconnects when its stream b
   const probe = createServer().listen(0, "127.0.0.1");
   await once(probe, "listening");
   const { port } = probe.address();
-  const guide = (await readFile(join(ROOT, "docs/guides/browser.md"), "utf8")).replaceAll("8000", port);
+  const contracts = await readFile(join(ROOT, "docs/guides/contracts.md"), "utf8");
+  const guide = contracts.split("\n## A live page in a browser\n")[1].split("\n## ")[0].replaceAll("8000", port);
   const save = (text) => Promise.all([...text.matchAll(/Save this as `(.+)`:\n\n```\w+\n([^]*?)^```$/gm)].map(([, name, file]) => writeFile(join(folder, name), file)));
   await save(guide);
   process.env.PYTHONPATH = folder;

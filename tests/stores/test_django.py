@@ -9,7 +9,7 @@ from crdtmesh.trial.local_node import LocalNode
 from tests.e2e.cli import eventually
 from tests.e2e.conftest import hosted
 
-PAGE = (Path(__file__).parents[2] / "docs/guides/frameworks.md").read_text()
+PAGE = (Path(__file__).parents[2] / "docs/guides/recipes.md").read_text()
 (RECIPE,) = re.findall(r"Save this as `reports\.py`.*?```python\n(.*?)```", PAGE, re.DOTALL)
 
 SETTINGS = """

@@ -537,7 +537,7 @@ with {line} as mesh:
 
 
 async def test_guide_joins_a_second_machine_and_keeps_the_data_of_the_first(tmp_path: Path) -> None:
-    guide = (Path(__file__).parents[3] / "docs/guides/frameworks.md").read_text().partition("## Several machines")[2]
+    guide = (Path(__file__).parents[3] / "docs/guides/recipes.md").read_text().partition("### Several machines")[2]
     # Both machines are on loopback here, and get their ports and their peer from the environment.
     line = re.sub(r', (\w+_port=\d+|discovery="mdns")', "", re.search(r"crdtmesh\.embedded\(.*\)", guide)[0])
     (tmp_path / "program.py").write_text(SHARING.format(line=line.replace("0.0.0.0", "127.0.0.1")))

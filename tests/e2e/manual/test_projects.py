@@ -1,4 +1,4 @@
-"""The recipes of docs/guides/frameworks.md run as written, and share the node that the first recipe starts."""
+"""The recipes for frameworks in docs/guides/recipes.md run as written, and share the node that the first starts."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ pytest.importorskip("fastapi")
 pytest.importorskip("uvicorn")
 pytest.importorskip("django")
 
-PAGE = (Path(__file__).parents[3] / "docs" / "guides/frameworks.md").read_text()
+PAGE = (Path(__file__).parents[3] / "docs" / "guides/recipes.md").read_text().split("\n## Frameworks and scripts\n")[1]
 SAVED = dict(re.findall(r"Save this as `(\w+\.py)`.*?```python\n(.*?)```", PAGE, re.DOTALL))
 (DJANGO,) = re.findall(r"^python (-m django .*)$", PAGE, re.MULTILINE)
 (NOTEBOOK,) = re.findall(r"## Jupyter.*?```python\n(.*?)```", PAGE, re.DOTALL)

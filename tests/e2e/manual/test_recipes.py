@@ -231,4 +231,5 @@ async def test_list_and_leaders_work_through_a_page_load_and_a_rolling_restart(n
 
 
 def test_the_page_has_its_programs() -> None:
-    assert Path(PAGE).read_text().count("ave this as `") == len(PYTHON.findall(PAGE.read_text()))
+    text, _ = PAGE.read_text().split("\n## Frameworks and scripts\n")  # `test_projects` runs the rest
+    assert text.count("ave this as `") == len(PYTHON.findall(text))

@@ -11,7 +11,7 @@ import pytest
 
 from tests.unit.crdtmesh.testing.cluster.scenarios import passes, running, work
 
-GUIDE = Path(__file__).parents[5] / "docs" / "guides" / "simulation.md"
+GUIDE = Path(__file__).parents[5] / "docs" / "guides" / "testing.md"
 FILE = re.compile(r"Save this as `(?P<name>\w+\.py)`:\n\n```python\n(?P<text>.*?)^```$", re.MULTILINE | re.DOTALL)
 
 # Tests of other plugins, which run in the same process after the simulated one.
@@ -44,7 +44,8 @@ def run_pytest(folder: Path, *arguments: str) -> str:
 
 @pytest.mark.slow
 def test_mistake_of_the_guide_fails_and_its_cure_passes_that_seed(tmp_path: Path) -> None:
-    files = {match["name"]: match["text"] for match in FILE.finditer(GUIDE.read_text())}
+    _, section = GUIDE.read_text().split("\n## Testing under faults\n")
+    files = {match["name"]: match["text"] for match in FILE.finditer(section)}
     for name, text in files.items():
         (tmp_path / name).write_text(text)
 
