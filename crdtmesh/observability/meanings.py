@@ -308,7 +308,7 @@ actor.shared_event_ids
 
 actor.expiry_stopped
     A host has declared a template without its ttl, which stops the [expiry of its
-    instances](reference/instance-expiry.md#releases).
+    instances](guides/instances.md#releases).
   > If that was a mistake, give all hosts the ttl. Each instance then expires again from its next change.
 
 actor.effects_dropped
@@ -335,7 +335,7 @@ contract.left_out
   > See `reason`. You can delete copies of Google's own files.
 
 views.process_ended
-    The process that answers [views](reference/views.md) has ended. The node starts it again, and views are
+    The process that answers [views](guides/sql.md#sql-views) has ended. The node starts it again, and views are
     unavailable until then.
   > If it repeats, check `reason` and whether the machine has run out of memory.
 

@@ -32,7 +32,7 @@ _ERRORS = {
 
 # For each error that a handler raises, how its run ends.
 _RAISED = {"HandlerError": ("error",), "status": ("error",), "Refused": ("refused", "postponed")}
-# reference/durable-work.md, "Tasks that crash their host".
+# guides/durable-work.md, "Tasks that crash their host".
 _CRASHES_UNTIL_SUSPECT = 2
 
 
@@ -86,7 +86,7 @@ def explains(application: Application, history: History, failure: Failure) -> bo
     has_waited = any(each.target >= actor and each.overlaps(started_s, ended_s) for each in history.waits)
     if error == "CallTimeout":
         return is_absent or has_waited
-    if error == "MailboxFull":  # reference/overload.md: a queue refuses the calls that would time out
+    if error == "MailboxFull":  # operations/operating.md: a queue refuses the calls that would time out
         return has_waited
     return is_absent and application.actor(actor).is_remote and error in _OF_A_HOST
 
@@ -97,7 +97,7 @@ def explains_attempt(facts: Facts, attempt: Attempt) -> bool:
         return attempt.outcome == "unknown" and (_is_unsafe_retry(facts, attempt) or _needs_force(facts, attempt))
     if attempt.error == "CallTimeout" and _is_late_attempt(facts, attempt):
         return True
-    if attempt.error == "status" and _is_unsafe_retry(facts, attempt):  # reference/contracts.md: it is repeated
+    if attempt.error == "status" and _is_unsafe_retry(facts, attempt):  # guides/contracts.md: it is repeated
         return any(run.end == "error" for each in facts.chain for run in each.runs)
     return any(_explains_at(each, attempt.error, attempt.started_s, attempt.ended_s) for each in facts.chain)
 
@@ -121,14 +121,14 @@ def explains_loss(facts: Facts) -> bool:
 
 
 def _is_unsafe_retry(facts: Facts, attempt: Attempt) -> bool:
-    """reference/retries.md: another attempt has left a route in doubt, and its target might apply it again."""
+    """guides/errors.md: another attempt has left a route in doubt, and its target might apply it again."""
     others = [each for each in facts.attempts if each is not attempt and each.started_s <= attempt.ended_s]
     targets = [each.route for each in facts.chain if each.route and each.returned]
     return any(each.outcome == "unknown" for each in others) and any(map(_may_lack_ids, targets))
 
 
 def _needs_force(facts: Facts, attempt: Attempt) -> bool:
-    """reference/durable-work.md, "Beyond a limit": a dead letter was retried, and its route's target has lost ids."""
+    """guides/durable-work.md, "Beyond a limit": a dead letter was retried, and its route's target has lost ids."""
     retries = [each for each in facts.application.operations if each.kind == "retry"]
     is_retried = facts.origin.unit in facts.history.dead_letters and any(
         each.at_s <= attempt.started_s for each in retries
@@ -145,7 +145,7 @@ def _is_crowded(facts: Facts) -> bool:
 
 
 def _is_late_attempt(facts: Facts, attempt: Attempt) -> bool:
-    """reference/durable-work.md, "Late retries": a fault has let another node finish the work of a running handler."""
+    """guides/durable-work.md, "Late retries": a fault has let another node finish the work of a running handler."""
     origin = facts.origin
     if not origin.is_task or len({run.node for run in origin.runs}) < 2:
         return False

@@ -29,7 +29,7 @@ from tests.applications.views import disagreements
 
 # A fault may end one attempt when it begins, and another when it is repaired.
 _ATTEMPTS_PER_DISRUPTION = 2
-# reference/durable-work.md, "Tasks that crash their host": this many crashes end a job, whatever its policy.
+# guides/durable-work.md, "Tasks that crash their host": this many crashes end a job, whatever its policy.
 _CRASHES_MAX = 3
 # A read of a single-writer actor may lag by this much.
 _READ_LAG_S = 0.2
@@ -84,7 +84,7 @@ def success_is_kept(facts: Facts) -> Iterator[str]:
 
 
 def join_keeps_the_state(facts: Facts) -> Iterator[str]:
-    """operations/joining.md, "Joining": an actor that asks no majority keeps the writes from before the join."""
+    """operations/voters.md, "Joining": an actor that asks no majority keeps the writes from before the join."""
     join = facts.application.join
     if join is None or not facts.is_lossy:
         return
@@ -96,7 +96,7 @@ def join_keeps_the_state(facts: Facts) -> Iterator[str]:
 
 
 def state_is_whole(facts: Facts) -> Iterator[str]:
-    """reference/instance-expiry.md, "How an instance ends": a turn stores no fragment of the state that it saw.
+    """guides/instances.md, "How an instance ends": a turn stores no fragment of the state that it saw.
 
     With several nodes, a change of a CRDT state may be concurrent with its removal, and then survives alone.
     """
@@ -132,7 +132,7 @@ def work_finishes(facts: Facts) -> Iterator[str]:
 def dies_by_its_policy(facts: Facts) -> Iterator[str]:
     """guides/durable-calls.md, "Retries", and guides/jobs.md, "Retries". A task's policy covers its routes too.
 
-    A turn whose state expires meanwhile uses an attempt, as in a crash (reference/instance-expiry.md).
+    A turn whose state expires meanwhile uses an attempt, as in a crash (guides/instances.md).
     """
     if (reason := facts.history.dead_letters.get(facts.unit)) is None:
         return
@@ -162,7 +162,7 @@ def calls_are_repeated(facts: Facts) -> Iterator[str]:
     """guides/errors.md, "Nested calls in a retry": with `repeat_calls`, the attempt after an exception calls again.
 
     A restart may forget the failed attempts, so this holds only without disruptions. A turn whose state expires
-    meanwhile fails as `peer_lost`, as in a crash, so its exception does not count (reference/instance-expiry.md).
+    meanwhile fails as `peer_lost`, as in a crash, so its exception does not count (guides/instances.md).
     """
     parent = facts.parent
     if facts.call.by not in NESTED or not facts.is_repeated or facts.history.disruptions:
@@ -177,7 +177,7 @@ def calls_are_repeated(facts: Facts) -> Iterator[str]:
 
 
 def absence_delays_no_other_work(facts: Facts) -> Iterator[str]:
-    """reference/durable-work.md, "Pipes and forwards": only an ordered subscriber waits behind a waiting route."""
+    """guides/durable-work.md, "Pipes and forwards": only an ordered subscriber waits behind a waiting route."""
     application, history = facts.application, facts.history
     if history.disruptions or any(operation.kind == "pause" for operation in application.operations):
         return
@@ -219,7 +219,7 @@ def one_way_call_arrives(facts: Facts) -> Iterator[str]:
 
 
 def deleted_state_is_unseen(facts: Facts) -> Iterator[str]:
-    """reference/instance-expiry.md, "Deleting from a handler". After a fault, a former owner may still have it."""
+    """guides/instances.md, "Deleting from a handler". After a fault, a former owner may still have it."""
     proven = facts.returned if facts.has_succeeded and len(facts.returned) == 1 else facts.commits
     for deletion in proven if Delete() in facts.call.steps else ():
         for run in facts.neighbours[facts.neighbours.index(deletion) + 1 :]:

@@ -93,7 +93,7 @@ class Facts:
 
     @property
     def requests_equal_tasks(self) -> bool:
-        """reference/applied-once.md: whether it is part of a task, and passes the same argument in each run."""
+        """concepts/guarantees.md: whether it is part of a task, and passes the same argument in each run."""
         return self.origin.is_task and self.actor.kind in (*STATELESS, *CRDTS) and not self.writes
 
     @property
@@ -129,7 +129,7 @@ class Facts:
         return bool(self.runs) and self.runs[-1].started_s - self.runs[0].started_s > _WINDOW_S - _MARGIN_S
 
     def _may_have_lost_its_id(self) -> bool:
-        """guides/errors.md, "Idempotent retries", and reference/instance-expiry.md, "What can create it again"."""
+        """guides/errors.md, "Idempotent retries", and guides/instances.md, "What can create it again"."""
         if len(self.runs) < 2:
             return False
         first_s, last_s = self.runs[0].started_s, self.runs[-1].started_s

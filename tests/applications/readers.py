@@ -46,7 +46,7 @@ class Readers:
         self._listed = {each.name for each in await office.instances(_SYSTEM)}
 
     def problems(self) -> Iterator[str]:
-        """operations/joining.md, "Catching up"."""
+        """operations/voters.md, "Catching up"."""
         if not self._listed.issuperset(_RESPAWNED):
             yield "has lost an acknowledged spawn"
         if not self._heard.issuperset(_NEW):

@@ -1,7 +1,7 @@
 """An editor's WebSocket after the handshake: processes messages in order, and sends through a bounded queue.
 
 This is a plain asyncio protocol that calls the session directly. The tasks and queues of aiohttp's WebSocket would make
-a keystroke cost more (docs/internals/decisions/edge/websockets.md). A reader that is too slow is disconnected, and
+a keystroke cost more (docs/internals/design/edge.md#websockets). A reader that is too slow is disconnected, and
 its provider reconnects.
 """
 

@@ -2,5 +2,5 @@
 
 `base_exchange` moves their dots out of causal contexts, and `succession` decides which run may fold their counter
 totals. Both wait until all members support them. `admission` checks a peer's disk against the `ledger` of folded runs.
-See `docs/internals/decisions/replication/ended-runs.md`.
+See `docs/internals/design/replication.md#ended-runs`.
 """

@@ -2,5 +2,5 @@
 
 `streams` is the component that `Replica` drives, and the only entry point for writes. `reading` and `following` serve
 readers. `layout` and `segments` define what is stored, `index` summarises it in memory, and `appending`, `removal` and
-`sweep` turn requests into updates. `docs/internals/decisions/replication/streams.md` gives the reasons.
+`sweep` turn requests into updates. `docs/internals/design/replication.md#streams` gives the reasons.
 """

@@ -3,7 +3,7 @@
 A *task* is written once, with the state of the turn that requested it, and is then only removed. Every node stores all
 tasks. Calls and messages share one delivery core. Jobs (`jobs`) use the same lease, heap, retry decision, rule for
 poison tasks and dead letters. They have their own dispatcher and limit, because each job has an owner and occupies a
-slot of a particular host (`docs/internals/decisions/runtime/job-records.md`).
+slot of a particular host (`docs/internals/design/runtime.md#job-records`).
 
     control, listing          an operator's commands and lists
     scheduler                 due times; routes changed entries to the other packages

@@ -1,4 +1,4 @@
-"""The standings of a node's copy, and what each permits. `docs/operations/joining.md` shows the same table."""
+"""The standings of a node's copy, and what each permits. `docs/operations/voters.md` shows the same table."""
 
 import enum
 from typing import Final, NamedTuple

@@ -15,7 +15,7 @@ from tests.kinds.behind.story import WAYS, Failure, Story
 
 __all__ = ["duties", "operators"]
 
-# operations/joining.md, "Catching up", and concepts/guarantees.md, "Not guaranteed".
+# operations/voters.md, "Catching up", and concepts/guarantees.md, "Not guaranteed".
 LIMITS = {
     instances.SpawnOfATakenName: "a name that is new here never waits, so the instance becomes a namesake",
     instances.CallByAReusedBareName: "a call of a known CRDT actor never waits",

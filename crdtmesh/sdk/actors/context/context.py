@@ -279,11 +279,10 @@ class Context(Generic[StateT]):
         message, a job's reply or a `client.schedule`, unless its action finds the initial state and deletes it again:
 
             if not ctx.state:
-                ctx.delete()
+                return ctx.delete()
 
-        Return:
-        A retry of this call gets its first result, and never deletes a successor. The operation ids of earlier calls
-        end with the state, as after an expiry, so their retries may run again.
+        A retry of this call gets its first result, and never deletes a successor. Within the deduplication window,
+        retries of earlier calls are not applied again either.
 
         Raises:
             TypeError: the actor is not an instance with a single-writer state, it has a history, or this is `init`.

@@ -1,7 +1,7 @@
 """Test cases of other CRDT implementations, applied to our types.
 
 They are reimplemented from the suites of Pekko and Akka Distributed Data, Riak's data types, Automerge and Yjs. If our
-result differs, the case says so, and docs/reference/types/README.md documents it.
+result differs, the case says so, and docs/reference/types.md documents it.
 """
 
 from __future__ import annotations

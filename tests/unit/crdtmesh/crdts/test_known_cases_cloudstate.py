@@ -1,7 +1,7 @@
 """Test cases of Cloudstate's compatibility kit and proxy, reimplemented for our types.
 
 `here` is the replica whose function is called, and `there` the replicas whose deltas arrive in between. If our result
-differs, the case says so, and docs/reference/types/README.md documents it.
+differs, the case says so, and docs/reference/types.md documents it.
 """
 
 from __future__ import annotations

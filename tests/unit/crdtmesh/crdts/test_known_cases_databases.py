@@ -1,7 +1,7 @@
 """Test cases of replicated databases and of Lasp's types, applied to our types.
 
 They are reimplemented from the suites of AntidoteDB and Lasp, and from the documentation of Redis Active-Active and
-Roshi. If our result differs, the case says so, and docs/reference/types/README.md documents it.
+Roshi. If our result differs, the case says so, and docs/reference/types.md documents it.
 """
 
 from __future__ import annotations
