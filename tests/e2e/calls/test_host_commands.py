@@ -43,7 +43,8 @@ BLOCKING = """
         time.sleep(seconds)
 
 import time
-from crdtmesh.sdk.host import deadline_watch, host
+from crdtmesh.sdk.host import host
+from crdtmesh.sdk.host.process import deadline_watch
 host.PROCESS_WATCH = deadline_watch.DeadlineWatch(1)
 """
 

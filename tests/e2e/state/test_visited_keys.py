@@ -82,6 +82,10 @@ COMMANDS = (
     "state compare-and-set shop/seat NEW free",
     """state batch --system shop '[["stock", "PNCounter", "increment", 1]]'""",
     "state reclaim --dry-run",
+    "stream append shop/scans 1",
+    "stream read shop/scans",
+    "stream trim shop/scans --all",
+    "sync",
     "actors list",
     "actors stop shop/NEW",
     "actors delete shop/NEW",
@@ -108,17 +112,17 @@ COMMANDS = (
 
 OTHER_COMMANDS = {
     "answer about all states": (
-        *("sql", "mirror", "import spawn", "state restore"),
+        *("sql", "mirror", "import spawn", "state restore", "table export", "table import"),
         *("actors check", "actors migrate", "actors rebuild", "calls forget"),
     ),
     "change the members": ("invite", "leave", "members remove", "members revoke"),
-    "serve or watch as the routes do": ("ui", "state watch"),
+    "serve or watch as the routes do": ("ui", "state watch", "stream follow"),
     "wait for a message": ("actors subscribe",),
 }
 
 ORDER = "?key=o7&parent=order"
 WORKER = {"system": "shop", "actor": "worker"}
-PATH_VALUES = {"system": "shop", "key": "stock", "id": "0" * 32, "actor": "worker", "action": "work"}
+PATH_VALUES = {"system": "shop", "key": "stock", "name": "log", "id": "0" * 32, "actor": "worker", "action": "work"}
 
 # The routes come from the OpenAPI document. These need a query or a body.
 QUERIES = {
@@ -129,6 +133,8 @@ QUERIES = {
 }
 BODIES = {
     "post state/{system}/{key}": {"type": "PNCounter", "operations": [{"name": "increment"}]},
+    "post state/{system}": {"updates": [{"key": "sold", "type": "PNCounter", "operations": [{"name": "increment"}]}]},
+    "post streams/{system}/{name}": {"records": [{"value": 7}]},
     "post kept-calls/retry": {"ids": [PATH_VALUES["id"]]},
     "post kept-calls/pause": WORKER,
     "post kept-calls/resume": WORKER,
@@ -161,7 +167,8 @@ async def request_route(node, session, route):
     body = json.dumps(BODIES.get(route)) if method == "post" else None
     async with session.request(method, url, data=body, headers={"Content-Type": "application/json"}) as response:
         assert 200 == response.status, f"{route}: {await response.text()}"
-        await response.content.readuntil(b'"complete"') if path == "events" else await response.read()
+        last = {"events": b'"complete"', "streams/{system}/{name}/follow": b'"cursor"'}.get(path)
+        await (response.content.readuntil(last) if last else response.read())
 
 
 async def run_round(node, name):
