@@ -11,6 +11,9 @@ from crdtmesh.sdk import Context, Retry, action
 from crdtmesh.testing import simulated
 from tests.programs.orders import meter, outcome, read_late, shop, wait
 
+# The partitions begin after 3 s, and the majority notices them within 2.5 s. An earlier call may end as `unknown`.
+NOTICED_S = 6
+
 
 def run(system, scenario, count=1):
     simulated(system, seeds=[1], count=count)(scenario)()
@@ -60,7 +63,7 @@ def test_replaced_call_that_the_majority_has_finished_is_no_dead_letter(node):
         await cluster.recover()
         assert ({"paid": 1}, []) == await outcome(cluster)
 
-    run(meter(5, 0), scenario, 3)
+    run(meter(NOTICED_S, 0), scenario, 3)
 
 
 @pytest.mark.parametrize("node", ["n1", "n2", "n3"])
@@ -73,7 +76,7 @@ def test_call_that_replaces_itself_in_a_partition_and_writes_after_it_pays_once(
         await wait(40)
         assert ({"paid": 1}, []) == await outcome(cluster)
 
-    run(meter(5, 50, slow_at=node), scenario, 3)
+    run(meter(NOTICED_S, 50, slow_at=node), scenario, 3)
 
 
 def test_replaced_reminder_that_fails_is_no_dead_letter():
