@@ -67,6 +67,8 @@ test("a key or a job that only a disconnected node has is found by its URL, and 
   await press(page, "Disconnect south");
   await page.getByRole("region", { name: "south", exact: true }).getByText("not current").waitFor();
   await press(page, "Disconnect west");
+  // Until then, a booking may be forwarded and end as unknown, and a further fault would hide its refusal.
+  for (const node of ["south", "west"]) await page.getByRole("group", { name: `The seat, as ${node} has it` }).getByText("no majority").waitFor();
   await set("only", "south", "at the southern till");
   await press(page, "Book the seat at south");
   await page.getByText("Not applied: no majority.").waitFor();
