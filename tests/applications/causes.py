@@ -71,8 +71,10 @@ def _has_restarted_without_its_host(history: History, started_s: float, ended_s:
 
 
 def explains(application: Application, history: History, failure: Failure) -> bool:
-    """Whether a disruption, an absent host or a handler's wait explains a failure."""
-    _, actor, started_s, ended_s, error, _ = failure
+    """Whether a disruption, an absent host, a handler's wait or an expiry explains a failure."""
+    request, actor, started_s, ended_s, error, message = failure
+    if request == "retry_calls" and "has expired" in message:  # guides/durable-work.md: expired work needs `force`
+        return any(0 < work.call.expires_s <= ended_s - work.at_s for work in application.works)
     if error == "UnknownActor" and actor and application.actor(actor).is_remote:  # only its own node remembers it
         error = "NoHost"
     if any(error in _ERRORS[kind] for kind in disruptions(history, started_s, ended_s)):
