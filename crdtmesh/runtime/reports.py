@@ -16,6 +16,7 @@ from crdtmesh.runtime.messages import (
     Offers,
 )
 from crdtmesh.runtime.records.phases import TurnPhase
+from crdtmesh.runtime.registry.per_node_rules import deletion_refusal
 from crdtmesh.runtime.topics.consumers import with_consumers
 from crdtmesh.runtime.topics.message_blocks import Group
 from crdtmesh.runtime.turns.failed_inits import FailedInit
@@ -109,6 +110,10 @@ class Reports:
     def pending_work(self) -> Iterator[ScheduledCall]:
         """Yields the queued work of the mesh; see `CallList.pending`."""
         return self._parts.scheduler.list.pending()
+
+    def deletion_refusal(self, actor: ActorAddress) -> str | None:
+        """Returns why an actor must not be deleted, or None."""
+        return deletion_refusal(self._parts.kernel, self._parts.instances, actor)
 
     def consumer_lags(self) -> list[Lag]:
         """Returns how many messages wait for each action of a named actor or a template."""
