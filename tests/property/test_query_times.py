@@ -38,7 +38,7 @@ def in_zone(hour):
 
 def sales(written):
     for size, (at, due, left, call) in enumerate([(3, 8, 1, 5), (9, None, 4, 2), (6, 2, 7, 10), (1, 6, 11, 9)]):
-        nested = {"visit": {"left": written(left)}, "calls": [written(call)]}
+        nested = {"visit": {"left": written(left)}, "calls": [written(call), written(call - 2)]}
         yield {"size": size, "at": written(at), "due": due and written(due), **nested}
 
 
@@ -69,6 +69,7 @@ def plain():
 TIMES = [
     *("at", "s.at", '"due"', "s.due", "visit ->> '$.left'", "json_extract(s.visit, '$.left')", "calls ->> '$[0]'"),
     *("(SELECT max(value) FROM json_each(calls))", "(SELECT o.at FROM sale o WHERE o.size = 2)"),
+    *("calls ->> (size % 2)", "calls ->> min(size, 1)", "calls ->> ('$[' || (size % 2) || ']')"),
 ]
 FORMS = [
     *("({0})", "(({0}))", "CAST({0} AS TEXT)", "min({0}, {1})", "max({0}, {1})", "coalesce(NULL, {0}, {1})"),
@@ -98,6 +99,30 @@ QUERIES = [
 
 @given(query=st.builds(str.format, st.sampled_from(QUERIES), EXPRESSIONS, EXPRESSIONS))
 def test_query_has_the_rows_and_columns_that_times_in_utc_give(tables, plain, query):
+    compare(tables, plain, query)
+
+
+@pytest.mark.parametrize(
+    "query",
+    [
+        "SELECT max(value), min(c.atom) FROM sale, json_each(calls) c",
+        'SELECT c.value, "value", size value FROM sale, json_each(calls) c ORDER BY 1, size',
+        "SELECT size FROM sale, json_each(calls) WHERE value > at ORDER BY size",
+        "SELECT max(value) FROM sale, json_each(visit)",
+        "SELECT max(value) FROM sale, json_tree(visit) WHERE key = 'left'",
+        "WITH c (value) AS (SELECT value FROM sale, json_each(calls)) SELECT max(value) FROM c JOIN c d USING (value)",
+        "WITH c (n, t) AS (SELECT * FROM (SELECT size, at FROM sale)) SELECT max(coalesce(t, NULL)) FROM c",
+        "SELECT max(coalesce(main.sale.at, NULL)) FROM sale",
+        "SELECT value.key FROM sale, json_each(calls) AS value ORDER BY value.value, size",
+        "SELECT n.key FROM sale, json_each(calls), json_each('[\"Ann\"]') n WHERE n.value = 'ann' COLLATE NOCASE",
+        "SELECT max(calls ->> s.size), max(calls ->> abs(0)), max(visit ->> ('$.' || 'left')) FROM sale s",
+    ],
+)
+def test_elements_computed_paths_and_renamed_columns_compare_as_times(tables, plain, query):
+    compare(tables, plain, query)
+
+
+def compare(tables, plain, query):
     expected = plain.execute(query)
 
     found = tables.database.execute(queries.prepare(tables, query).text)

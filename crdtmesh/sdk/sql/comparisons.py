@@ -27,6 +27,8 @@ _ANNOTATIONS: Final = re.compile(
     rf"CAST\(([^\s(]+) AS crdtmesh_number\)| {DECIMAL_COLLATION}| {TIME_COLLATION}| \* 1/\*crdtmesh\*/"
     rf"|{strftime.ANNOTATIONS}"
 )
+# A column of `json_each`. Without the collation, SQLite would leave out its table and its quotes.
+_ELEMENT: Final = re.compile(rf'(?:(?:\w+|"[^"]*")\.)?["`[]?(value|atom)["`\]]? {TIME_COLLATION}', re.IGNORECASE)
 
 
 def by_value(
@@ -78,6 +80,8 @@ def by_value(
 
 def without_annotations(column: str) -> str:
     """Returns the name that a result column would have had in the original query."""
+    if element := _ELEMENT.fullmatch(column):
+        return element[1].lower()
     return _ANNOTATIONS.sub(lambda match: match[1] or "", column)
 
 

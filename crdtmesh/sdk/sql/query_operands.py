@@ -83,6 +83,10 @@ class Operands:
         terms = list(self._terms_from(first))
         return Span(first, terms[-1].last) if terms else None
 
+    def last_term(self, operand: Span) -> Span:
+        """Returns the part of an operand after its last operator, or the whole span if that is no single operand."""
+        return next((term for term in self._terms_from(operand.first) if term.last == operand.last), operand)
+
     def operators(self, operand: Span) -> set[str]:
         """Returns the operators of an operand that are outside all parentheses, including its signs."""
         found, at = set[str](), operand.first
@@ -182,7 +186,7 @@ class Operands:
         while True:
             while words[at] in _SIGNS:
                 at += 1
-            last = self._end_of_term(at)
+            last = self.end_of_term(at)
             if last is None:
                 return
             yield Span(at, last)
@@ -192,7 +196,7 @@ class Operands:
             elif not (words[at].startswith("-") and _TERM.match(words[at])):
                 return
 
-    def _end_of_term(self, at: int) -> int | None:
+    def end_of_term(self, at: int) -> int | None:
         """Returns the last position of a literal, a name, a call, a `CASE` or an expression in parentheses."""
         words = self._words
         if at not in self._closing and (words[at] in BOUNDARIES or not _TERM.match(words[at])):

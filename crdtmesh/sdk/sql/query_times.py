@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from crdtmesh.common.state_formats import TIME, Shape
 from crdtmesh.sdk.sql.query_operands import Operands, Span
-from crdtmesh.sdk.sql.query_words import Words
+from crdtmesh.sdk.sql.query_words import BOUNDARIES, COMPARISONS, Words
 from crdtmesh.sdk.sql.table import Table
 
 # The functions that can return one of their arguments, or its value in another row.
@@ -27,7 +27,11 @@ _CHOOSING_FUNCTIONS: Final = frozenset(
 )
 _EXTRACTING_FUNCTIONS: Final = frozenset({"json_extract", "jsonb_extract"})
 _ITERATING_FUNCTIONS: Final = frozenset({"json_each", "json_tree", "jsonb_each", "jsonb_tree"})
+# The columns of those functions that can be times. Unlike a table's columns, they have no collation.
+_ELEMENTS: Final = frozenset({"value", "atom"})
 _CLAUSES: Final = frozenset({"select", "from", "where", "group", "having", "window", "order", "limit", "values"})
+_BEFORE_COLUMN: Final = (BOUNDARIES - {"as", "join"}) | {"(", "case", "all"}
+_BEFORE_STAR: Final = frozenset({"select", "distinct", "all", ",", "."})
 _PATH_STEP: Final = re.compile(r'"[^"]*"|[^\'$.\[\]]+')
 
 
@@ -46,11 +50,15 @@ class _Times:
         # The columns, fields and aliases that are times, and those that are lists or maps of times.
         self._names = {column.lower() for table in tables for column in table.time_columns}
         self._containers: set[str] = set()
+        self._ancestors: set[str] = set()  # those that have a time at any depth
         for name, shape in _named_shapes(tables):
             if _is_time(shape):
                 self._names.add(name.lower())
             if any(_is_time(part) for each in shape.members for part in (each.items, *each.positions) if part):
                 self._containers.add(name.lower())
+            if any(each.kind == TIME for each in shape.reachable(enters_tuples=True)):
+                self._ancestors.add(name.lower())
+        self._has_timed_elements = False
         # The `CASE`s, calls and expressions in parentheses that can return a time.
         self._terms: set[Span] = set()
         self._ends = set(self._parameters)
@@ -61,15 +69,19 @@ class _Times:
         words, operands = self._words, self._operands
         groups, tables = operands.groups(), _table_openings(words)
         definitions = list(operands.definitions())
+        if any(word == "*" and words[at - 1] in _BEFORE_STAR for at, word in enumerate(words.all)):
+            self._names |= words.own_columns() - _ELEMENTS  # `WITH t(a, b) AS (SELECT * ...)` may rename any column
         count = -1
         while count != len(self._names):  # an alias may use another one that is defined after it
             count = len(self._names)
             for group in groups:
                 self._visit(group, is_table=group.first in tables)
             self._names.update(name for name, span in definitions if self._returns_time(span))
-        self._ends.update(
-            at for at in range(len(words.all)) if words[at - 1] == "->>" and self._selects_time(at, at - 2)
-        )
+        for at in range(len(words.all)):
+            if words[at - 1] == "->>" and (last := operands.end_of_term(at)) and self._selects_time(last, at - 2):
+                self._ends.add(last)
+        if self._has_timed_elements and not _compares_by_own_collation(words):
+            self._ends.update(at for at in range(len(words.all)) if _is_element(words, at))
         self._visit_compound(operands.selects(0, len(words.all)))
         for operand, others, is_in_query in operands.comparisons():
             # `IN` with a list uses only the collation of its left operand.
@@ -90,7 +102,8 @@ class _Times:
                 self._add(group)
         elif function in _ITERATING_FUNCTIONS:
             if self._has_times(items):
-                self._names.update(("value", "atom"))
+                self._has_timed_elements = True
+                self._names.update(_ELEMENTS)
         elif function in _EXTRACTING_FUNCTIONS:
             if len(items) == 2 and self._selects_time(items[1].last, items[0].last):
                 self._add(Span(first - 1, last))
@@ -121,19 +134,21 @@ class _Times:
             first += 1
         if Span(first, last) in self._terms or (first == last and last in self._parameters):
             return True
-        if words[last - 1] == "->>":
-            return self._selects_time(last, last - 2)
+        if (path := self._operands.last_term(Span(first, last)).first) > first and words[path - 1] == "->>":
+            return self._selects_time(last, path - 2)
         return words.start(last) == first and words.name(last) in self._names
 
     def _selects_time(self, path: int, document: int) -> bool:
-        """Whether a JSON path leads to a time. `document` is the last token of the JSON."""
+        """Whether a JSON path leads to a time. `path` and `document` are the last tokens of both operands."""
+        path -= self._words[path] == ")"
         *_, container, name = ["", *self._steps(document), *self._steps(path)]
-        return name in self._names or container in self._containers
+        # The container is the last step if the rest of the path is computed.
+        return name in self._names or container in self._containers or name in self._containers
 
     def _has_times(self, arguments: list[Span]) -> bool:
-        """Whether the arguments of `json_each` name a list or a map of times."""
+        """Whether the arguments of `json_each` name JSON that has times."""
         steps = [step for each in arguments for step in self._steps(each.last - (self._words[each.last] == ")"))]
-        return bool(steps) and steps[-1] in self._containers
+        return next((step for step in reversed(steps) if not step.isdigit()), "") in self._ancestors
 
     def _steps(self, at: int) -> list[str]:
         """Returns the keys and indexes of a JSON path, or the name of a column."""
@@ -151,6 +166,28 @@ def _named_shapes(tables: Collection[Table]) -> Iterator[tuple[str, Shape]]:
 
 def _is_time(shape: Shape) -> bool:
     return any(each.kind == TIME for each in shape.members)
+
+
+def _compares_by_own_collation(words: Words) -> bool:
+    """Whether a query has a comparison such as `value = 'a' COLLATE NOCASE`. A collation on its left would win."""
+    return any(word == "collate" and words[at - 2] in COMPARISONS for at, word in enumerate(words.all))
+
+
+def _is_element(words: Words, at: int) -> bool:
+    """Whether a token reads one of `_ELEMENTS` as a scalar. It may also name an alias, a table or a declared column."""
+    start = words.start(at)
+    if words.name(at) not in _ELEMENTS or words[at][0] == "'" or words[start - 1] not in _BEFORE_COLUMN:
+        return False
+    if words[at + 1].startswith(("(", ".", "->")) or words[start - 2] in _EXTRACTING_FUNCTIONS | _ITERATING_FUNCTIONS:
+        return False
+    first, last = start, at
+    while words[first - 1] == ",":
+        first -= 2
+    while words[last + 1] == ",":
+        last += 2
+    is_listed = words[first - 1] == "(" and words[last + 1] == ")"
+    is_declared = words[last + 2] == "as" and words[last + 3] in ("(", "not", "materialized")
+    return not (is_listed and (is_declared or words[first - 2] == "using"))
 
 
 def _table_openings(words: Words) -> set[int]:

@@ -48,10 +48,10 @@ class Words:
         return word.rpartition(".")[2].strip("'\"`[]")
 
     def start(self, at: int) -> int:
-        """Returns where a column's name begins, which is earlier if it has a table's name."""
-        if self[at - 1] == ".":
-            return at - 2
-        return at - 1 if self[at].startswith(".") else at
+        """Returns where a column's name begins, which is earlier if it has a table's name, or also a schema's."""
+        for _ in range(2):
+            at -= 2 if self[at - 1] == "." else self[at].startswith(".")
+        return at
 
     def is_constant(self, at: int) -> bool:
         """Whether a token is a literal or a parameter."""
