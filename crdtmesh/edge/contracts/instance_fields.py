@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import itertools
 from collections.abc import Callable, Iterable, Iterator
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from google.protobuf.descriptor import Descriptor, FieldDescriptor
 from google.protobuf.message import Message
@@ -19,12 +19,10 @@ class InstanceField(NamedTuple):
     Attributes:
         path: the field and the messages around it, outermost first; empty if no field names the instance.
         problem: why `path` is empty.
-        is_captured: whether an HTTP path of the method contains the field, so that every request is meant to set it.
     """
 
     path: FieldPath = ()
     problem: str = ""
-    is_captured: bool = False
 
     @property
     def is_top_level(self) -> bool:
@@ -38,25 +36,24 @@ class InstanceField(NamedTuple):
 
     def name_in(self, request: Message) -> str:
         """Returns the instance's name; empty if the field is empty, or a message around it is not set."""
-        if not self.path:
-            return ""
-        *outer, last = self.path
-        for name in outer:
+        holder = self._holder_in(request)
+        return "" if holder is None else str(getattr(holder, self.path[-1]))
+
+    def omitted_in(self, request: Message) -> FieldDescriptor | None:
+        """Returns the field if its message is set, but it has no value on the wire. A number then reads as 0."""
+        holder: Any = self._holder_in(request)
+        if holder is None or any(field.name == self.path[-1] for field, _ in holder.ListFields()):
+            return None
+        omitted: FieldDescriptor = holder.DESCRIPTOR.fields_by_name[self.path[-1]]
+        return omitted
+
+    def _holder_in(self, request: Message) -> Message | None:
+        """Returns the message that has the field, or None if that is not set."""
+        for name in self.path[:-1]:
             if not request.HasField(name):
-                return ""
+                return None
             request = getattr(request, name)
-        return str(getattr(request, last)) if not outer or self._is_set(request, last) else ""
-
-    def may_be_omitted(self, request: Message) -> bool:
-        """Whether the field belongs to the request itself and has no value on the wire. A number then reads as 0."""
-        return self.is_top_level and all(field.name != self.path[0] for field, _ in request.ListFields())
-
-    def _is_set(self, message: Message, name: str) -> bool:
-        """Whether a nested field is set. A plain number that is omitted, as in a request to create, reads as 0."""
-        if message.DESCRIPTOR.fields_by_name[name].has_presence:
-            return message.HasField(name)
-        value = getattr(message, name)
-        return bool(value) or (self.is_captured and value == 0)
+        return request if self.path else None
 
 
 def instance_field(kind: Descriptor, is_id: IsId, in_paths: Iterable[str]) -> InstanceField:
@@ -78,7 +75,7 @@ def instance_field(kind: Descriptor, is_id: IsId, in_paths: Iterable[str]) -> In
     if len(found) > 1:
         first, second, *_ = map(".".join, found)
         return InstanceField(problem=f"both {first} and {second} have the option actor_id")
-    return InstanceField(found[0], is_captured=found[0] in captured)
+    return InstanceField(found[0])
 
 
 def _leads_to_id(kind: Descriptor, path: FieldPath, is_id: IsId) -> bool:
