@@ -45,6 +45,13 @@ def test_protoc_imports_neither_the_python_files_of_the_contract_nor_setuptools(
     assert ["shop.proto"] == [file.name for file in read_protos(tmp_path / "protos").file]
 
 
+def test_error_that_quotes_latin_1_is_reported(tmp_path: Path) -> None:
+    (tmp_path / "shop.proto").write_bytes('syntax = "proto3"; import "größe.proto";'.encode("latin-1"))
+
+    with pytest.raises(ConfigError, match="File not found"):
+        read_protos(tmp_path)
+
+
 def test_missing_google_package_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     found = importlib.util.find_spec
     monkeypatch.setattr(importlib.util, "find_spec", lambda name: None if name == "google.type" else found(name))
