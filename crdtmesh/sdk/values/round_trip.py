@@ -35,8 +35,12 @@ def check_round_trip(value: Any, read: Any, annotation: Any) -> None:
     if isinstance(value, list | tuple | set | frozenset) and isinstance(read, list | tuple | set | frozenset):
         if len(value) != len(read):
             return
-        # A set or a validator may change the order of the items.
-        is_in_order = isinstance(value, list | tuple) and all(map(isinstance, value, map(_class_of, read)))
+        # A set or a validator may change the order of the items. Only the classes of records show that, because a
+        # date or a tuple comes back as another class anyway.
+        is_in_order = isinstance(value, list | tuple) and all(
+            sent_fields(other) is None or isinstance(item, other)
+            for item, other in zip(value, map(_class_of, read), strict=True)
+        )
         if not (is_in_order and isinstance(read, list | tuple)):
             children, read_children = children_of(sorted(value, key=_name)), children_of(sorted(read, key=_name))
     declared: Any = type(read)

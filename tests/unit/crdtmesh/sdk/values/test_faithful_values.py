@@ -186,6 +186,11 @@ def test_key_that_would_come_back_as_text_fails_its_turn(kind, key):
         after_turns(kind, encode({}), lambda state: state.update({key: "hall"}))
 
 
+def test_key_is_checked_beside_an_item_that_comes_back_as_another_class():
+    with pytest.raises(PayloadError, match="the key 7 would be read back"):
+        after_turns(dict, encode({}), lambda state: state.update(last=(date(2030, 1, 2), {7: 1})))
+
+
 def test_key_of_a_declared_type_is_stored():
     class Rooms(BaseModel):
         by_number: dict[int, str] = {}
