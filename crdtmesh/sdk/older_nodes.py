@@ -18,9 +18,19 @@ CHANNELS: Final[weakref.WeakSet[Any]] = weakref.WeakSet()
 """The channels whose node is older than this SDK."""
 
 
+def is_older(version: str) -> bool:
+    """Whether a node has the previous release, or a later patch of it."""
+    return version.startswith("1.")
+
+
 def refusal(feature: str) -> str:
     """Returns the message that refuses a feature at an older node."""
     return f"{feature} needs version {__version__} on all nodes, and this node has {PREVIOUS_RELEASE}: upgrade them"
+
+
+def with_remedy(message: str) -> str:
+    """Replaces an older node's error about the type of a table's rows, which lists its types and names no remedy."""
+    return refusal("a table") if message.startswith("no data type 'Row'") else message
 
 
 def check_request(method: str, request: Any) -> None:

@@ -8,8 +8,21 @@ import (
 
 // previous release: its nodes ignore an expiry, and know no per-node actors. This whole file goes with it.
 
+// isOlder reports whether a node has the previous release, or a later patch of it.
+func isOlder(version string) bool {
+	return strings.HasPrefix(version, "1.")
+}
+
 func needsUpgrade(feature string) string {
 	return feature + " needs version " + Version + " on all nodes, and this node has " + nodeVersionMin + ": upgrade them"
+}
+
+// withRemedy replaces an older node's error about the type of a table's rows, which names no remedy.
+func withRemedy(message string) string {
+	if strings.HasPrefix(message, "no data type 'Row'") {
+		return needsUpgrade("a table")
+	}
+	return message
 }
 
 func hasExpiry(call *wire.InvocationRequest) bool {

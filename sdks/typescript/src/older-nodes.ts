@@ -12,6 +12,11 @@ export interface Request extends Call {
   expiresMs?: bigint | undefined
 }
 
+/** Whether a node has the previous release, or a later patch of it. */
+export function isOlder(version: string): boolean {
+  return version.startsWith('1.')
+}
+
 function needsUpgrade(feature: string): string {
   return `${feature} needs version ${VERSION} on all nodes, and this node has ${NODE_VERSION_MIN}: upgrade them`
 }
