@@ -10,6 +10,7 @@ from importlib.machinery import ModuleSpec
 import crdtmesh.sdk
 
 MOVED = {
+    "crdtmesh.crdts.json_form": "crdtmesh.crdts.json_output",
     "crdtmesh.edge.contracts.go_messages": "crdtmesh.edge.contracts.generators.go_messages",
     "crdtmesh.edge.contracts.plugins": "crdtmesh.edge.contracts.generators.plugins",
     "crdtmesh.edge.contracts.python_classes": "crdtmesh.edge.contracts.generators.python_classes",

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from crdtmesh.crdts import InvalidValue, Operation, ReplicaTable, State, registry
 from crdtmesh.crdts.core.values import INTEGER_MAX, PlainValue, encode
-from crdtmesh.crdts.json_form import json_text
+from crdtmesh.crdts.json_output import json_text
 from crdtmesh.wire.gen.crdtmesh.v1 import values_pb2 as pb
 from crdtmesh.wire.values import (
     mutations_from_operations,

@@ -12,7 +12,7 @@ import pytest
 
 from crdtmesh.crdts import JSON_DOCUMENT, OR_SET, DataType, InvalidValue, Operation, ReplicaTable, State
 from crdtmesh.crdts.core import values
-from crdtmesh.crdts.json_form import json_form
+from crdtmesh.crdts.json_output import json_form
 from crdtmesh.crdts.reverting import is_same
 from crdtmesh.wire import payloads
 from crdtmesh.wire.payloads import PayloadError, UnreadableAnswer

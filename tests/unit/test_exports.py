@@ -19,5 +19,4 @@ def test_imports_for_type_checkers_match_the_public_names(name: str) -> None:
     }
 
     assert sorted(declared) == package.__all__
-    declared.pop("json_form", None)  # the submodule of the same name hides this function
     assert declared == {public: getattr(package, public) for public in declared}

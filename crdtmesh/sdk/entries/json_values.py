@@ -47,7 +47,7 @@ def plain_json(value: Any) -> Any:
 def _plain_json(value: Any) -> Any:
     from crdtmesh.crdts.core.values import decode
     from crdtmesh.crdts.errors import CodecError
-    from crdtmesh.crdts.json_form import json_form
+    from crdtmesh.crdts.json_output import json_form
     from crdtmesh.sdk.entries.read_values import JsonState
 
     if isinstance(value, JsonState):
@@ -82,7 +82,7 @@ def _packed(type_url: str, data: bytes) -> PackedMessage:
 
 
 def _packed_deep(value: Any) -> PackedMessage:
-    from crdtmesh.crdts.json_form import json_form
+    from crdtmesh.crdts.json_output import json_form
     from crdtmesh.wire import payloads
 
     type_url = getattr(value, "type_url", payloads.JSON_TYPE_URL)
@@ -97,7 +97,7 @@ def payload_json(value: Any, types: DescriptorPool | None = None) -> Any:
     So are the bytes of JSON that is nested too deeply.
     """
     if not hasattr(value, "SerializeToString"):
-        from crdtmesh.crdts.json_form import json_form
+        from crdtmesh.crdts.json_output import json_form
 
         return _packed_deep(value) if is_too_deep(value) else json_form(value)
     from google.protobuf.any_pb2 import Any as AnyMessage

@@ -6,7 +6,7 @@ import re
 from datetime import UTC, datetime
 from typing import Any, Final
 
-from crdtmesh.crdts.json_form import json_form
+from crdtmesh.crdts.json_output import json_form
 from crdtmesh.sdk.handles.streams import Record, RecordBatch
 
 _FIELDS: Final = frozenset({"value", "key", "at", "node", "id"})

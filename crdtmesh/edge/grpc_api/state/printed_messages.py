@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, Final, TypeAlias
 
 from crdtmesh.crdts.core.operations import Operation
-from crdtmesh.crdts.json_form import json_form
+from crdtmesh.crdts.json_output import json_form
 from crdtmesh.edge.grpc_api.calls.failures import Failed
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.definition import OPAQUE_TYPE
