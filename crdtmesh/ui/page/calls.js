@@ -136,10 +136,17 @@ function RetryAll({ node, filters, text, isOffered, poll }) {
   const retry = guarded(async () => {
     confirm(null);
     let retried = 0;
+    let refusal = "";
     for (let start = 0; start < ids.length; start += RETRY_BATCH) {
-      const { found } = await ask(`kept-calls/retry?node=${enc(node)}`, { ids: ids.slice(start, start + RETRY_BATCH) });
-      retried += found.filter(Boolean).length;
-      report(`Retried ${counted(retried)} of ${counted(ids.length)}.`);
+      try {
+        const { found } = await ask(`kept-calls/retry?node=${enc(node)}`, { ids: ids.slice(start, start + RETRY_BATCH) });
+        retried += found.filter(Boolean).length;
+      } catch (error) {
+        // A node retries the other calls of a request in which it refuses one, such as an expired one.
+        if (error.code !== "invalid_request") throw error;
+        refusal ||= error.message;
+      }
+      report(refusal ? `${refusal}. Dead letters without such a problem are retried.` : `Retried ${counted(retried)} of ${counted(ids.length)}.`);
     }
     await poll();
   });
