@@ -202,3 +202,15 @@ def test_absent_member_is_listed_with_its_last_contact_after_a_restart(crashes, 
         assert 0 == warned()
 
     simulate(scenario, system)
+
+
+def test_last_contact_with_an_absent_member_does_not_move_while_this_machine_is_suspended():
+    async def scenario(cluster):
+        await cluster.retire("n2")
+        stopped_ms = cluster.now.timestamp() * 1_000
+        cluster.suspend("n1", 3_600)
+        await cluster.advance(3_610)
+        (absent,) = (await cluster.client("n1").status()).absent
+        assert pytest.approx(stopped_ms, abs=10_000) == absent.heard_at_ms
+
+    simulate(scenario, system, nodes=2)
