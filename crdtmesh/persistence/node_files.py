@@ -48,6 +48,9 @@ LAST_HEARD: Final = "last_heard.json"
 RUN_HOLDERS: Final = "run_holders.json"
 """The members that have the writes of each earlier run (`node.unsent_writes`). It is not part of a backup."""
 
+LAST_TIME: Final = "last_time"
+"""Exists while the store's last time is from a wrong clock (`node.data.last_time`). It is not part of a backup."""
+
 
 def encode_node_names(names: Iterable[str]) -> bytes:
     """Returns the contents of `POOL`, `POOL_RESTORED` or `MEMBERS_MET`."""
@@ -129,7 +132,7 @@ class NodeFiles:
 
     def move_from(self, other: "NodeFiles") -> None:
         """Moves all files from the other location to this one."""
-        for name in (NEW_DISK, LAST_STORE, LAST_HEARD, RUN_HOLDERS, *NAMES):
+        for name in (NEW_DISK, LAST_STORE, LAST_HEARD, LAST_TIME, RUN_HOLDERS, *NAMES):
             if (data := other.read(name)) is not None:
                 self.write(name, data)
                 other.write(name, None)
