@@ -1,4 +1,8 @@
-"""Keeps a node from leaving with unsent writes, and reports those with which it stops."""
+"""Keeps a node from leaving with unsent writes, and reports those with which it stops.
+
+Two nodes that leave at once must not rely on each other's copies. Each says that it is leaving before it polls its
+peers, so at least one of them learns of the other.
+"""
 
 from __future__ import annotations
 
@@ -22,22 +26,48 @@ _LOG: Final = logging.getLogger(__name__)
 
 
 class Handover:
-    """The checks for unsent writes in `leave` and in a stop."""
+    """The checks for unsent writes in `leave` and in a stop. For `awaits_mesh`, see `UnsentWrites`."""
 
     def __init__(
-        self, replica: Replica, files: NodeFiles, voters: Voters, membership: Membership, linked: Linked
+        self,
+        replica: Replica,
+        files: NodeFiles,
+        voters: Voters,
+        membership: Membership,
+        linked: Linked,
+        *,
+        awaits_mesh: Callable[[], bool],
     ) -> None:
         self._replica = replica
         self._voters = voters
         self._membership = membership
         self._linked = linked
-        self._unsent = UnsentWrites(replica, files, lambda: {*voters.enrolled(), *membership.peers()})
+        self._unsent = UnsentWrites(replica, files, lambda: {*voters.enrolled(), *membership.peers()}, awaits_mesh)
         # The peers that have confirmed all events since the node was drained.
         self._complete: set[str] = set()
+        self._is_leaving = False
+
+    def set_leaving(self, *, is_leaving: bool) -> None:
+        """Records that `leave` has begun, or was refused."""
+        self._is_leaving = is_leaving
+        self._membership.set_leaving(is_leaving=is_leaving)
+        self._unsent.leaving.clear()
+
+    def staying_peers(self) -> list[str]:
+        """Returns the present peers that are not known to be leaving too."""
+        return [name for name in self._membership.peers() if name not in self._unsent.leaving]
+
+    async def _poll(self) -> Mapping[str, int]:
+        """Returns how many events each responding peer lacks, without the peers that are leaving too."""
+        found = await self._membership.lacking()
+        if self._is_leaving:
+            self._unsent.leaving.difference_update(found)
+            self._unsent.leaving.update(self._membership.leaving().intersection(found))
+        return {name: events for name, events in found.items() if name not in self._unsent.leaving}
 
     async def lacking(self) -> Mapping[str, int]:
         """Polls the peers of the drained node, and returns how many events each of them lacks."""
-        found = await self._membership.lacking()
+        found = await self._poll()
         self._complete.update(name for name, events in found.items() if not events)
         return found
 
@@ -52,11 +82,12 @@ class Handover:
         async def lacking() -> Mapping[str, int]:
             # Under constant writes a peer always lacks the latest events. They are awaited after the drain.
             since = self._events() - began
-            return {name: max(0, events - since) for name, events in (await self._membership.lacking()).items()}
+            return {name: max(0, events - since) for name, events in (await self._poll()).items()}
 
+        await self._poll()
         if not self._unsent.count():
             return
-        if await handed_over(lacking, heirs(self._voters, self._membership.peers()), linked=self._linked):
+        if await handed_over(lacking, heirs(self._voters, self.staying_peers()), linked=self._linked):
             return
         if count := self._unsent.count():
             raise self._refusal(count, "keeps serving. Connect it to")
@@ -89,7 +120,9 @@ class Handover:
         return sum(self._replica.applied_by_run().values())
 
     def _refusal(self, count: int, remedy: str) -> WritesUnsent:
+        others = self._unsent.others()
+        names = f" ({', '.join(others):.200})" if others else ""
         return WritesUnsent(
             f"this node has {counted(count, 'write')} that no other node is known to have, so it {remedy} another "
-            f"member ({', '.join(self._unsent.others()):.200}), and leave again. To accept the loss, use --force"
+            f"member{names}, and leave again. To accept the loss, use --force"
         )

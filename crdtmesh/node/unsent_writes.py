@@ -35,6 +35,7 @@ _BOOKKEEPING: Final = (
     "rights-owners\x1f",
     "shared calls\x1f",
     "stand-in\x1f",
+    "timer starts\x1f",
 )
 
 
@@ -51,23 +52,35 @@ class UnsentWrites:
 
     Args:
         known: returns the members, present or not, and the nodes that are joining.
+        awaits_mesh: returns whether this node belongs to a mesh that it has not reached yet, so it may know no member.
+
+    Attributes:
+        leaving: the members that are leaving at the same time as this node. Their copies do not count.
     """
 
-    def __init__(self, replica: Replica, files: NodeFiles, known: Callable[[], Collection[str]]) -> None:
+    def __init__(
+        self, replica: Replica, files: NodeFiles, known: Callable[[], Collection[str]], awaits_mesh: Callable[[], bool]
+    ) -> None:
         self._replica = replica
         self._files = files
         self._known = known
+        self._awaits_mesh = awaits_mesh
+        self.leaving: set[str] = set()
         self._stored: dict[str, list[str]] = {}
         with contextlib.suppress(OSError, ValueError, TypeError, AttributeError):  # all runs then count as unsent
             stored = json.loads(files.read(RUN_HOLDERS) or b"{}")
             self._stored = {run: [*map(str, names)] for run, names in stored.items()}
 
     def others(self) -> list[str]:
-        """Returns the other members, and the nodes that are joining."""
-        return sorted({*self._known()} - {self._replica.succession.node})
+        """Returns the other members that stay, and the nodes that are joining."""
+        succession = self._replica.succession
+        claims = read_claims(succession.systems).values()
+        # A node that has left without a majority is still a voter, but its disk may be gone.
+        left = {each.node for each in claims if not each.digest} - {each.node for each in claims if each.digest}
+        return sorted({*self._known()} - {succession.node, *left, *self.leaving})
 
     def count(self) -> int:
-        """Returns the number of unsent writes. It is 0 for a cluster's only member, which has nobody to send to."""
+        """Returns the number of unsent writes. It is 0 for a cluster's last member, which has nobody to send to."""
         return sum(run.unsent for run in self._runs())
 
     def store(self, complete: Collection[str] = ()) -> None:
@@ -87,15 +100,11 @@ class UnsentWrites:
 
     def _runs(self) -> Iterator[_Run]:
         others = self.others()
-        if not others:
+        if not others and (self.leaving or not self._awaits_mesh()):
             return
         succession = self._replica.succession
-        claims = read_claims(succession.systems).values()
-        # A node that has left without a majority is still a voter, but its disk may be gone.
-        left = {each.node for each in claims if not each.digest} - {each.node for each in claims if each.digest}
-        others = [name for name in others if name not in left]
         runs = set(succession.own_runs())
-        for claim in claims:
+        for claim in read_claims(succession.systems).values():
             if claim.node not in others:
                 runs.update((claim.run, *claim.settled, *claim.recent))
         for run in sorted(runs):

@@ -7,6 +7,7 @@ import pytest
 
 from crdtmesh.node import handover
 from crdtmesh.node.node import Node
+from crdtmesh.sdk import System, timer
 from crdtmesh.sdk.errors import InvalidRequest
 from tests.applications.machines import simulate
 from tests.kinds.shop import shop
@@ -162,6 +163,58 @@ def test_node_answers_for_the_writes_of_a_node_that_has_left():
             await leave(cluster, "n2")
 
     simulate(scenario, system)
+
+
+def test_isolated_nodes_that_leave_at_once_do_not_rely_on_each_other():
+    async def scenario(cluster):
+        for name in "n2", "n3":
+            await restart(cluster, name, votes=False)
+        cluster.partition("n2", "n3")
+        await WRITES["entry"](cluster.client("n3"))
+        await cluster.wait(40)
+        results = await asyncio.gather(leave(cluster, "n2"), leave(cluster, "n3"), return_exceptions=True)
+        assert any("keeps serving" in str(result) for result in results)
+
+    simulate(scenario, system)
+
+
+def test_all_nodes_leave_at_once_right_after_a_write():
+    async def scenario(cluster):
+        for name in cluster.names:
+            await WRITES["entry"](cluster.client(name))
+        await asyncio.gather(*[leave(cluster, name) for name in cluster.names])
+
+    simulate(scenario, system)
+
+
+def test_new_node_that_has_never_reached_its_cluster_refuses_to_leave_with_writes():
+    async def scenario(cluster):
+        cluster.partition("n2")
+        cluster.add("n2", votes=False)
+        await cluster.wait(40)
+        await WRITES["entry"](cluster.client("n2"))
+        with pytest.raises(InvalidRequest, match="keeps serving"):
+            await leave(cluster, "n2")
+
+    simulate(scenario, system, nodes=1, spare=1)
+
+
+def test_due_times_of_timers_do_not_keep_an_isolated_node_from_leaving():
+    ticking = System("ticking")
+
+    @ticking.actor("clock", per_node=True)
+    class Clock:
+        @timer(every=10)
+        def tick(self, ctx):
+            pass
+
+    async def scenario(cluster):
+        await cluster.wait(30)
+        cluster.partition("n2")
+        await cluster.wait(30)
+        await leave(cluster, "n2")
+
+    simulate(scenario, ticking, nodes=2)
 
 
 def test_all_nodes_leave_in_turn_right_after_a_write(warned):

@@ -38,6 +38,9 @@ ID_BYTES: Final = 4
 # for the events that it lacks, and a departing node would take acknowledged writes with it.
 _OWN_RUNS_MAX: Final = 8
 
+# Marks the response of a node that is leaving. It has the count 0, so a node that takes it for a run is not misled.
+_LEAVING: Final = b"!"
+
 ASK_INTERVAL_S: Final = 0.5
 ANSWER_TIMEOUT_S: Final = 1.0
 
@@ -71,6 +74,9 @@ class Lags:
             the given ids under an empty id.
         ask: sends a query with a payload to all members, and returns the responses by member name.
         own_runs: returns the replica ids of this node, oldest first.
+
+    Attributes:
+        is_leaving: this node's responses say that it is leaving, so that no peer relies on its copy.
     """
 
     def __init__(
@@ -91,12 +97,14 @@ class Lags:
         self._samples: deque[tuple[float, Vector]] = deque(maxlen=SAMPLES_MAX)
         self._asking: asyncio.Task[None] | None = None
         self._asked_s = float("-inf")
+        self.is_leaving = False
 
     def answer(self, payload: bytes = b"") -> bytes:
         """Returns this node's applied event counts, in response to a peer's lag query."""
         starts = range(0, len(payload), REPLICA_ID_BYTES)[:_OWN_RUNS_MAX]
         runs = [payload[start : start + REPLICA_ID_BYTES] for start in starts]
-        packed: bytes = msgpack.packb(_short(self._applied(runs)))
+        vector = _short(self._applied(runs))
+        packed: bytes = msgpack.packb({**vector, _LEAVING: 0} if self.is_leaving else vector)
         return packed
 
     def of_peers(self, peers: Collection[str], dead: Collection[str] = ()) -> dict[str, Lag]:
@@ -122,6 +130,10 @@ class Lags:
         await self._poll()
         told = {name: told for name, told in self._reports.items() if told.at_s >= began_s}
         return {name: self._lag(each.vector, began_s).events for name, each in told.items()}
+
+    def leaving(self) -> set[str]:
+        """Returns the peers whose last response said that they are leaving."""
+        return {name for name, report in self._reports.items() if _LEAVING in report.vector}
 
     def lost(self, name: str, *, heard_s: float) -> None:
         """Records that the link to a peer is down. `heard_s` is the monotonic time of the last contact."""
