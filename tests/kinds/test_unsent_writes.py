@@ -202,7 +202,7 @@ def test_new_node_that_has_never_reached_its_cluster_refuses_to_leave_with_write
 def test_due_times_of_timers_do_not_keep_an_isolated_node_from_leaving():
     ticking = System("ticking")
 
-    @ticking.actor("clock", per_node=True)
+    @ticking.actor("clock")
     class Clock:
         @timer(every=10)
         def tick(self, ctx):
@@ -210,11 +210,11 @@ def test_due_times_of_timers_do_not_keep_an_isolated_node_from_leaving():
 
     async def scenario(cluster):
         await cluster.wait(30)
-        cluster.partition("n2")
-        await cluster.wait(30)
-        await leave(cluster, "n2")
+        cluster.partition("n3")
+        await cluster.wait(50)
+        await leave(cluster, "n3")
 
-    simulate(scenario, ticking, nodes=2)
+    simulate(scenario, ticking)
 
 
 def test_all_nodes_leave_in_turn_right_after_a_write(warned):
