@@ -97,6 +97,24 @@ async def test_start_in_1970_closes_the_valve_and_repeats_nothing(cluster):
     assert len(await cluster.dead_letters()) == 1
 
 
+@on_farm(per_node=True)
+async def test_start_in_1970_does_not_count_on_from_a_clock_that_was_once_far_ahead(cluster):
+    cluster.skew("n3", "400d")
+    await cluster.client("n3").counter(SYSTEM, "litres").increment(1)
+    cluster.skew("n3", 0)
+    await cluster.advance("1m")
+    await cluster.client("n3").send(SYSTEM, "gateway", "open", "close", node="n3", delay="2h")
+    cluster.partition("n3")
+    cluster.skew("n3", 60 - cluster.now.timestamp())
+    for _ in range(2):
+        cluster.crash("n3")
+        cluster.restart("n3")
+        await cluster.advance("58m")
+    assert "close" not in ran_at("n3")
+    await cluster.advance("10m")
+    assert ran_at("n3").count("close") == 1
+
+
 async def cut_power(cluster, duration, *, unset):
     """Restarts all machines after a time. The clocks of the nodes `unset` then show 1970."""
     await cluster.advance(5)

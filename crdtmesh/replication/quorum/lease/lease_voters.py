@@ -5,6 +5,7 @@ from typing import Final
 
 from crdtmesh.replication.kernel import Kernel
 from crdtmesh.replication.quorum.lease.lease import Lease, LeaseState
+from crdtmesh.replication.quorum.lease.voter_clock import TOLERANCE_MS
 
 # The hosts of a voter that has returned count only once gossip reports it as alive, which no catch-up shows.
 _GOSSIP_NS: Final = 2_000_000_000
@@ -25,6 +26,11 @@ class LeaseVoters:
         """Returns by how much the voters' time is before an expiry time; 0 if it is not, or is unknown."""
         voters_ms = self._lease().voters_time_ms(now_ns, wall_ms)
         return 0 if voters_ms is None else max(0, expires_ms - voters_ms)
+
+    def time_if_later_ms(self, now_ns: int, wall_ms: int) -> int:
+        """Returns the voters' time if the local wall clock is behind it; 0 if it is not, or that time is unknown."""
+        voters_ms = self._lease().voters_time_ms(now_ns, wall_ms) or 0
+        return voters_ms if voters_ms > wall_ms + TOLERANCE_MS else 0
 
     def upper_bound_ms(self, wall_ms: int) -> int | None:
         """Returns a time that is not behind, or None if too few voters' clocks are known. It then asks for them."""

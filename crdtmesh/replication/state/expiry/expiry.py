@@ -121,10 +121,11 @@ class Expiry:
         on_deleted: is called with the system and key of a register that is marked as deleted. `EventWriter` sets it.
         delay_ms: returns how much longer an entry must stay although its time has passed. `Lifetimes` sets it.
         is_needed: returns whether a hidden register must still stay at a wall-clock time. `Lifetimes` sets it.
+        voters_ms: returns the voters' time if the given wall-clock time is behind it, or 0. `Replica` sets it.
         on_hidden: is called with each entry that becomes hidden. `Lifetimes` sets it.
         on_time_replaced: is called with an entry whose time has changed or gone, and that time. `Lifetimes` sets it.
-        is_behind: the last tick left work that is due, as after a long stop or a jump of the clock. An entry may then
-            have expired without being hidden, so call `catch_up` before using it.
+        is_behind: the last tick left work that is due, as after a long stop or a jump of the clock, or this node's
+            clock is slow. An entry may then have expired without being hidden, so call `catch_up` before using it.
     """
 
     def __init__(
@@ -155,6 +156,7 @@ class Expiry:
         self.is_behind = False
         self.delay_ms: Callable[[EntryKey], int] = lambda _: 0
         self.is_needed: Callable[[EntryKey, int], bool] = lambda _key, _ms: False
+        self.voters_ms: Callable[[int], int] = lambda _: 0
         self.on_hidden: Callable[[EntryKey], None] = lambda _: None
         self.on_time_replaced: Callable[[EntryKey, int], None] = lambda _key, _ms: None
         self.on_deleted: Callable[[str, str], None] = lambda _system, _key: None
@@ -407,10 +409,14 @@ class Expiry:
     def catch_up(self, key: EntryKey) -> bool:
         """Hides an expired entry that the ticks have not reached yet. Returns True if it was such an entry."""
         expires_ms = self.of(key)
-        if expires_ms is None or expires_ms > self.wall_ms:
+        if expires_ms is None:
             return False
         queued_ms = self._queue.rank_of(key)
-        if key in self._due and (queued_ms is None or queued_ms > self.wall_ms):
+        if expires_ms > self.wall_ms:
+            # A slow node counts a ttl from the voters' time, so it ends by that time too. An embedded time does not.
+            if expires_ms > self.voters_ms(self.wall_ms) or self._embedded_ms(key) is not None:
+                return False
+        elif key in self._due and (queued_ms is None or queued_ms > self.wall_ms):
             return False  # a tick has handled it, and it may be visible because only this node's clock is ahead
         if self.expiring_ms(key) is None or self.delay_ms(key):
             return False

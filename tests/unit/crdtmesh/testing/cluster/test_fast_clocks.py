@@ -1,4 +1,4 @@
-"""One node whose clock is far ahead removes no entry, and a node without a majority still removes expired ones."""
+"""One node whose clock is wrong removes no entry, and a node without a majority still removes expired ones."""
 
 from dataclasses import dataclass
 from datetime import timedelta
@@ -7,6 +7,7 @@ import pytest
 
 from crdtmesh.sdk import Context, PNCounter, System, action
 from crdtmesh.testing import simulated
+from tests.applications.machines import simulate
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore:no handler or program ran")]
 
@@ -46,6 +47,47 @@ def test_entry_outlives_one_fast_clock(story):
         assert 2 == (await cart.get()).get("milk")
 
     run()
+
+
+@pytest.mark.parametrize("is_isolated", [False, True])
+def test_ttl_of_a_write_at_a_slow_clock_counts_from_the_time_of_the_voters(is_isolated):
+    @simulated(NO_ACTORS, seeds=1)
+    async def run(cluster):
+        cluster.skew("n3", "-2h")
+        await cluster.advance(10)
+        if is_isolated:
+            cluster.partition("n3")
+            await cluster.advance("2m")
+        await cluster.client("n3").map("shop", "cart", ttl="1h").put("milk", 2)
+        requests = cluster.client("n3").counter("shop", "requests", ttl=10)
+        for _ in range(2):
+            assert 1 == await requests.increment(1)
+            await cluster.advance(11)
+            assert 0 == await requests.get()
+        await cluster.recover()
+        cart = cluster.client("n1").map("shop", "cart")
+        await cluster.advance("55m")
+        assert {"milk": 2} == await cart.get()
+        await cluster.advance("6m")
+        assert {} == await cart.get()
+
+    run()
+
+
+def test_node_without_hosts_notices_that_the_other_voters_have_corrected_their_clocks():
+    async def scenario(cluster):
+        for node in "n2", "n3":
+            cluster.skew(node, "8h")
+        await cluster.wait(5)
+        cluster.stop("n1.host")
+        await cluster.wait(100)  # its lease is no longer renewed
+        for node in "n2", "n3":
+            cluster.skew(node, 0)
+        await cluster.wait(15)
+        await cluster.client("n2").map("shop", "cart", ttl="1h", write="all").put("milk", 2)
+        assert {"milk": 2} == await cluster.client("n1").map("shop", "cart").get()
+
+    simulate(scenario, NO_ACTORS)
 
 
 @dataclass
