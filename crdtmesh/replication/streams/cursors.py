@@ -23,6 +23,8 @@ class Cursor:
     Attributes:
         clock_ms: the follower has seen all marks that were stamped well before this time of the stream's clock.
         forgotten_ms: the head's `forgotten_ms`, as far as the follower has seen it.
+        origin: of that clock; empty if the follower has seen none.
+        written_ms: when the cursor was written, by the node's wall clock; 0 if another clock cannot mean a join.
         done: the numbers that were delivered or counted as missing, by the id of their writer.
         ends_ms: for each writer whose last such number is removed, the stamp of that mark. Once the mark is dropped,
             the writer leaves the cursor.
@@ -31,6 +33,8 @@ class Cursor:
     def __init__(self, clock_ms: int = 0, forgotten_ms: int = 0) -> None:
         self.clock_ms = clock_ms
         self.forgotten_ms = forgotten_ms
+        self.origin = ""
+        self.written_ms = 0
         self.done: Final[dict[str, list[Span]]] = {}
         self.ends_ms: Final[dict[str, int]] = {}
 
@@ -41,19 +45,22 @@ def cursor_text(head: EntryKey, cursor: Cursor) -> str:
         [bytes.fromhex(writer), cursor.ends_ms.get(writer, 0), *[number for span in spans for number in span]]
         for writer, spans in cursor.done.items()
     ]
-    return text_of([_FORMAT, _digest(head), cursor.clock_ms, cursor.forgotten_ms, writers])
+    return text_of(
+        [_FORMAT, _digest(head), cursor.clock_ms, cursor.forgotten_ms, cursor.origin, cursor.written_ms, writers]
+    )
 
 
 def parse_cursor(head: EntryKey, text: str) -> Cursor:
     """Parses a cursor. Raises `CursorRefused` if it is damaged, or of another stream."""
     damaged = 'cursor: expected the cursor of a batch, "now", or nothing to begin with the first record'
-    fields = fields_of(text, (int, bytes, int, int, tuple))
+    fields = fields_of(text, (int, bytes, int, int, str, int, tuple))
     if fields is None or fields[0] != _FORMAT:
         raise CursorRefused(damaged)
     if fields[1] != _digest(head):
         raise CursorRefused("cursor: it belongs to another stream; store one cursor for each stream")
     cursor = Cursor(fields[2], fields[3])
-    for each in fields[4]:
+    cursor.origin, cursor.written_ms = fields[4], fields[5]
+    for each in fields[6]:
         if not _is_writer(each):
             raise CursorRefused(damaged)
         cursor.done[each[0].hex()] = merged(list(zip(each[2::2], each[3::2], strict=True)))

@@ -9,7 +9,8 @@ r"""The stored layout of a stream. It can never change.
 | | `arrived` | (the last number that is stamped, the clock's milliseconds, its origin) |
 
 WRITER is `NODE/RETENTION_MS/START/ID`. Of concurrent writes of one key, the greatest value is read and not the latest,
-so no wall clock decides anything. Whatever does not fit this table is ignored.
+so no wall clock decides anything; `index.Head` has the rule for the clock. Whatever does not fit this table is
+ignored.
 """
 
 import re
@@ -44,6 +45,9 @@ MARK_MS: Final = 30 * DAY_MS
 
 SPREAD_MS: Final = DAY_MS
 """A head whose clock is this far past a stamp has that mark, even if two nodes were sweeping at the time."""
+
+STEP_MS_MAX: Final = 2 * HOUR_MS
+"""The most that one sweep adds to the clock: two of the longest periods."""
 
 # Keeps a very short retention from occupying the sweeping node.
 _PERIOD_MS_MIN: Final = 1_000

@@ -69,10 +69,10 @@ class Farm:
             if not (token := page.next_token):
                 return found
 
-    def follow(self, name, cursor=""):
+    def follow(self, name, cursor="", **facts):
         """Returns the values, the number of missing records, and the cursor."""
         follower, found, missing = Follower(HEAD, cursor), [], 0
-        while (batch := follower.take(self.index(name), 0)) is not None:
+        while (batch := follower.take(self.index(name), 0, **facts)) is not None:
             found += [segments.unpacked(record[5]) for record in batch.records]
             missing, cursor = missing + batch.missing, batch.cursor
         return found, missing, cursor
@@ -158,6 +158,21 @@ def test_records_of_a_mesh_that_joins_an_older_one_get_their_whole_retention():
     assert [] == farm.read("a")
 
 
+def test_concurrent_sweep_does_not_age_a_block_that_it_has_not_seen():
+    farm = Farm("a", "b")
+    farm.sweep("a", HOUR_MS)
+    farm.sync()
+    farm.append("a", [1], retention_ms=HOUR_MS)
+    farm.sweep("a", 1)
+    farm.sweep("b", 2 * HOUR_MS)
+    farm.sync()
+    farm.sweep("b", HOUR_MS)
+
+    assert [1] == farm.read("b")
+    farm.sweep("b", 1)
+    assert [] == farm.read("b")
+
+
 def test_sweep_does_not_erase_a_segment_that_has_just_arrived():
     farm = Farm("a", "b")
     for number in range(2):
@@ -206,6 +221,36 @@ def test_follower_at_a_joining_node_goes_on_when_an_old_stream_arrives(has_curso
     batch = follower.take(farm.index("b"), 0)
     assert ([3] if has_cursor else [2, 3]) == [segments.unpacked(record[5]) for record in batch.records]
     assert 0 == batch.missing
+
+
+@pytest.mark.parametrize("has_clock", [False, True])
+def test_recent_cursor_of_a_single_node_stays_valid_after_it_has_joined(has_clock):
+    farm = old_stream()
+    farm.append("b", [3])
+    if has_clock:
+        farm.sweep("b", HOUR_MS)
+    _, _, cursor = farm.follow("b", wall_ms=DAY_MS, is_alone=True)
+    farm.sync()
+
+    assert ([2], 0) == farm.follow("b", cursor, wall_ms=2 * DAY_MS)[:2]
+    with pytest.raises(CursorRefused, match="too old"):
+        farm.follow("b", cursor, wall_ms=40 * DAY_MS)
+
+
+def test_join_of_a_node_with_its_own_clock_keeps_the_cursors_and_marks_of_both_sides():
+    farm = old_stream()
+    _, _, old = farm.follow("a", wall_ms=1)
+    _, _, young = farm.follow("b", wall_ms=1, is_alone=True)
+    farm.append("b", [3])
+    farm.trim("b")
+    farm.sweep("b", HOUR_MS)
+    farm.sync()
+
+    assert [] == farm.follow("a", old, wall_ms=2)[0]
+    for _ in range(2):
+        farm.sweep("a", HOUR_MS)
+    assert ([], 1) == farm.follow("a", old, wall_ms=2)[:2]
+    assert ([2], 1) == farm.follow("b", young, wall_ms=2)[:2]
 
 
 def test_writer_leaves_the_cursor_after_concurrent_trims_of_different_lengths():
