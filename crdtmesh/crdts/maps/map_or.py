@@ -22,7 +22,7 @@ of `update`. Maps nest up to 4 deep.
 Source: Almeida, Shoker, Baquero 2018, section 7.5; reset-remove as in Riak's maps.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache
 from typing import Any, ClassVar, Final, cast
 
@@ -33,7 +33,7 @@ from crdtmesh.crdts.core.gil_yield import with_pauses
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.errors import CodecError, shorten
-from crdtmesh.crdts.maps.mixed_maps import MixedMap, held, shown
+from crdtmesh.crdts.maps.mixed_maps import Held, MixedMap, held, shown
 from crdtmesh.crdts.maps.nested import Nested
 
 _RECENT_ENTRIES: Final = 1_024
@@ -99,6 +99,10 @@ class KeyAndType(MixedMap):
             if is_shown:
                 read.setdefault(key, {})[kind] = value
         return cast("dict[str, PlainValue]", read)
+
+    def held_in(self, entry: bytes, inner: Any) -> Iterator[Held]:
+        """Yields the value of an entry."""
+        yield Held(key_and_type(entry)[0], self.type_of(entry), inner)
 
     def _read(self, entry: bytes, inner: Any) -> tuple[PlainValue, bool]:
         """Returns the value of an entry, and whether the entry is visible."""

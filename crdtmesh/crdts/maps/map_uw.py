@@ -25,7 +25,7 @@ Source: update-wins maps as discussed in Almeida, Shoker, Baquero 2018, section 
 wrapper for plain lattices, applied to the lattice of causal states.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache
 from typing import Any, ClassVar, Final
 
@@ -42,7 +42,7 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.errors import CodecError, InvalidOperation
 from crdtmesh.crdts.maps.map_or import KeyAndType, key_and_type
-from crdtmesh.crdts.maps.mixed_maps import Update, decode_within, held, nested_kinds, shown
+from crdtmesh.crdts.maps.mixed_maps import Held, Update, decode_within, held, nested_kinds, shown
 from crdtmesh.crdts.maps.nested import Nested, NestedType
 from crdtmesh.crdts.sealed import Opaque
 
@@ -122,6 +122,12 @@ class UWMap(KeyAndType):
             )
         dot = mutation.next_dot()
         return Delta(Nested({entry: {dot: content}}), CausalContext(mutation.table, (dot, *fresh, *seen)))
+
+    def held_in(self, entry: bytes, inner: Any) -> Iterator[Held]:
+        """Yields the join of an entry's contents, if their type is known."""
+        key, name = key_and_type(entry)
+        if not isinstance(kind := held(name), Opaque):
+            yield Held(key, kind, _joined(kind, inner.values(), ReplicaTable()).store)
 
     def _read(self, entry: bytes, inner: Contents) -> tuple[PlainValue, bool]:
         kind = held(key_and_type(entry)[1])

@@ -6,7 +6,7 @@ updates.
 """
 
 import abc
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from crdtmesh.crdts import registry
@@ -53,8 +53,21 @@ Waiting: TypeAlias = dict[str, dict[str, list[Operation]]]
 """Nested operations that have not been applied yet, by key and type."""
 
 
+class Held(NamedTuple):
+    """A nested value of a map. It is not visible if a concurrent removal has won over it."""
+
+    key: str
+    data_type: DataType[Any]
+    store: Any
+    is_visible: bool = True
+
+
 class MixedMap(NestedType):
     """Base of maps whose values are of any registered type."""
+
+    @abc.abstractmethod
+    def held_in(self, entry: bytes, inner: Any) -> Iterator[Held]:
+        """Yields the nested values of one entry."""
 
     def mutate(self, store: Nested, operation: Operation, mutation: Mutation) -> Delta[Nested] | None:
         """Returns the delta of an operation, or None if it has no effect."""

@@ -9,7 +9,7 @@ from crdtmesh.crdts.core.clock import Stamp
 from crdtmesh.crdts.core.gil_yield import with_pauses
 from crdtmesh.crdts.json.json_tree import Facts, Kind, Leaf, Node
 from crdtmesh.crdts.maps.map_lww import LWW_MAP
-from crdtmesh.crdts.maps.map_or import OR_MAP, key_and_type
+from crdtmesh.crdts.maps.mixed_maps import MixedMap
 from crdtmesh.crdts.maps.row import ROW_TYPE, field_writes
 from crdtmesh.crdts.registers.register_fww import FWW_REGISTER
 from crdtmesh.crdts.registers.register_lww import LWW_REGISTER, Cell
@@ -63,9 +63,11 @@ def _parts(data_type: AnyType, store: Any, path: str) -> Iterator[_Part]:
     elif data_type.name == ROW_TYPE:
         for name, writes, is_read in field_writes(store):
             yield _Part(_below(path, name), writes, is_read)
-    elif data_type.name == OR_MAP.name:
+    elif isinstance(data_type, MixedMap):
         for entry, inner in with_pauses(store.keys.items()):
-            yield from _parts(OR_MAP.type_of(entry), inner, _below(path, key_and_type(entry)[0]))
+            for held in data_type.held_in(entry, inner):
+                for part in _parts(held.data_type, held.store, _below(path, held.key)):
+                    yield _Part(part.path, part.cells, part.is_read and held.is_visible)
     elif isinstance(store, Facts):
         yield from _scalars(store.root, path, is_read=True)
 

@@ -17,6 +17,8 @@ WRITERS = {
     "FWWRegister": ("", lambda value: Operation("set", (value,))),
     "LWWMap": ("minutes", lambda value: Operation("put", ("minutes", value))),
     "ORMap": ("north.minutes", lambda value: Operation("update", ("north", "LWWMap", "put", "minutes", value))),
+    "UWMap": ("minutes", lambda value: Operation("update", ("minutes", "LWWRegister", "set", value))),
+    "RWMap": ("minutes", lambda value: Operation("update", ("minutes", "LWWRegister", "set", value))),
     "JsonDocument": ("north.minutes", lambda value: Operation("set", (("north",), {"minutes": value}))),
 }
 
@@ -50,6 +52,12 @@ async def test_winner_and_loser_have_their_nodes_and_times_after_a_restart(clust
     if type_name != "FWWRegister":
         await client.state.update("farm", "zone", type_name, write(5))
         assert [(part, "n2", 5, True)] == await writes(client)
+
+
+@simulated(seeds=1)
+async def test_write_that_has_lost_to_a_removal_is_not_read(cluster):
+    await conflict(cluster, "RWMap", Operation("remove", ("minutes",)), WRITERS["RWMap"][1](2))
+    assert [("minutes", "n1", 2, False)] == await writes(cluster.client("n2"))
 
 
 @simulated(seeds=1)
