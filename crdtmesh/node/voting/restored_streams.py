@@ -11,18 +11,26 @@ import contextlib
 from typing import Final
 
 from crdtmesh.engine.engine import Engine
-from crdtmesh.persistence.node_files import COPIED_RUNS, NEW_DISK, NodeFiles
+from crdtmesh.persistence.node_files import NEW_DISK, NodeFiles
+from crdtmesh.replication.streams.streams import Streams
 
-# The contents of `NEW_DISK` after the catch-up. A sole voter keeps that file, and must not wait again at each start.
-_CAUGHT_UP: Final = b"caught up"
+# The contents of `NEW_DISK` until the catch-up. A sole voter keeps that file, and must not wait again at each start.
+_RESTORED: Final = b"restored streams"
 
 _POLL_S: Final = 0.5
 
 
+def mark_if_restored(files: NodeFiles, streams: Streams, *, has_run: bool) -> None:
+    """Records that a disk has streams at its first start. Call it right after `new_disk.mark_if_new`."""
+    if not has_run and not streams.is_empty:
+        with contextlib.suppress(OSError):  # the store reports a disk that fails
+            files.write(NEW_DISK, _RESTORED)
+
+
 def is_restored(files: NodeFiles) -> bool:
-    """Whether the disk came from a backup, and has not caught up with a peer since. An unreadable file says no."""
-    with contextlib.suppress(OSError):  # the store reports a disk that fails
-        return files.read(NEW_DISK) not in (None, _CAUGHT_UP) and files.read(COPIED_RUNS) is not None
+    """Whether the disk's streams came from a backup, and it has not caught up with a peer since."""
+    with contextlib.suppress(OSError):
+        return files.read(NEW_DISK) == _RESTORED
     return False
 
 
@@ -42,4 +50,4 @@ async def release_when_caught_up(files: NodeFiles, engine: Engine, node: str) ->
     engine.replica.streams.release_removals()
     with contextlib.suppress(OSError):  # the next run catches up again
         if files.read(NEW_DISK) is not None:
-            files.write(NEW_DISK, _CAUGHT_UP, wait=False)
+            files.write(NEW_DISK, b"1", wait=False)

@@ -13,6 +13,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore:no handler or
 async def restore(cluster, node, backup, **settings):
     await cluster.retire(node)
     cluster.put_back(node, backup)
+    cluster._simulation.machines[node].disk.files = {}  # `crdtmesh restore` leaves out the list of runs
     cluster.restore(node, **settings)
     await cluster.until(lambda: cluster.is_working(node))
 
