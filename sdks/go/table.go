@@ -158,7 +158,8 @@ func (t Table[T]) Where(ctx context.Context, equal map[string]any, options ...St
 			yield(*new(T), t.invalid(err))
 			return
 		}
-		for entry, err := range t.entries.List(ctx, options...) {
+		chosen := termsOf(options)
+		for entry, err := range t.entries.list(ctx, chosen, chosen.session) {
 			var row *T
 			if err == nil {
 				row, err = t.read(entry.Entry)

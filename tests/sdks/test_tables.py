@@ -45,7 +45,8 @@ func main() {
 	for i := range rows {
 		rows[i].ID = fmt.Sprint("n", i)
 	}
-	inserted := must(trees.InsertMany(ctx, rows, In(&Session{})))
+	session := In(&Session{})
+	inserted := must(trees.InsertMany(ctx, rows, session))
 	_, exists := trees.Insert(ctx, Tree{ID: "t7"})
 	kept := must(trees.IfExists(KeepExisting).Insert(ctx, Tree{ID: "t7"}))
 	was := *must(trees.Get(ctx, "t7"))
@@ -55,7 +56,7 @@ func main() {
 	must(0, trees.Save(ctx, changed, was))
 	must(0, trees.Update(ctx, "n1", map[string]any{"meters": 3}))
 	var found []string
-	for tree, err := range trees.Where(ctx, map[string]any{"meters": 3}) {
+	for tree, err := range trees.Where(ctx, map[string]any{"meters": 3}, session) {
 		found = append(found, must(tree, err).ID)
 	}
 	_, renamed := TableOf[Tree](mesh, "farm", "trees", TableOptions{}).Get(ctx, "t7")
@@ -74,7 +75,8 @@ const of = { id: '', meters: 0, note: undefined }
 const trees = mesh.table('farm/trees', { of, storedAs: { meters: 'height' } })
 const codeOf = (call) => call.then(() => '', (error) => error.code)
 const rows = Array.from({ length: 1001 }, (_, i) => ({ id: `n${i}`, meters: 0 }))
-const inserted = await trees.insertMany(rows, { session: new Session() })
+const session = new Session()
+const inserted = await trees.insertMany(rows, { session })
 const exists = await codeOf(trees.insert({ id: 't7', meters: 0 }))
 const kept = await trees.insert({ id: 't7', meters: 0 }, { ifExists: 'keep' })
 const was = await trees.get('t7')
@@ -82,7 +84,7 @@ await trees.update('t7', { note: 'canker' })
 await trees.save({ ...was, meters: 0 }, { was })
 await trees.update('n1', { meters: 3 })
 const found = []
-for await (const tree of trees.where({ meters: 3 })) found.push(tree.id)
+for await (const tree of trees.where({ meters: 3 }, { session })) found.push(tree.id)
 const renamed = await codeOf(mesh.table('farm/trees', { of }).get('t7'))
 const missing = await codeOf(trees.update('t8', { meters: 1 }))
 const misspelt = await codeOf(trees.update('t7', { metres: 1 }))

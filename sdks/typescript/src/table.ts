@@ -1,7 +1,7 @@
 /** Tables of typed rows; see docs/guides/tables.md. */
 
 import { create, toBinary } from '@bufbuild/protobuf'
-import { Entries } from './entries.js'
+import { Entries, listed } from './entries.js'
 import { failureOf, MeshError, notApplied } from './errors.js'
 import { type Fields, RowFormat, type TableOptions } from './row-format.js'
 import { StateEntry, type StateOptions } from './state.js'
@@ -88,9 +88,10 @@ export class Table<T extends object> {
   }
 
   /** Yields the rows whose fields have these values, or all rows. It reads the whole table, as `Entries.list` does. */
-  async *where(equal: Partial<T> = {}, options: Omit<RowOptions, 'session'> = {}): AsyncGenerator<T, void> {
+  async *where(equal: Partial<T> = {}, options: RowOptions = {}): AsyncGenerator<T, void> {
     const wanted = Object.entries(this.#rows.some(equal))
-    for await (const { type, value } of new Entries<Fields>(this.mesh, this.system, '').of(this.name).list(options)) {
+    const entries = new Entries<Fields>(this.mesh, this.system, '').of(this.name)
+    for await (const { type, value } of listed(this.mesh, entries, options)) {
       const row = type === ROW_TYPE ? this.#rows.read(value) : undefined
       if (row === undefined) continue
       const fields = wanted.length ? this.#rows.stored(row) : {}

@@ -1,13 +1,16 @@
 """Ordinary programs that use a table: at a level, with numbers, and in the test kits."""
 
+import asyncio
 import warnings
 from dataclasses import dataclass, field, replace
 
 import pytest
 
 from crdtmesh.crdts import Operation
-from crdtmesh.sdk import CallError
+from crdtmesh.edge.grpc_api.state.many_updates import ManyUpdates
+from crdtmesh.sdk import CallError, CallTimeout, Session
 from crdtmesh.testing import ActorTestKit, SimulationWarning, simulated
+from crdtmesh.testing.cluster.simulation import current
 from tests.unit.crdtmesh.sdk.handles.tables import TREE, at, idle
 
 pytestmark = pytest.mark.slow
@@ -27,6 +30,47 @@ async def behind(cluster, write):
     await write(at(cluster, "n1", write="majority"))
     cluster.heal()
     return at(cluster, "n3", write="majority")
+
+
+@simulated(seeds=1)
+async def test_where_waits_for_what_its_session_has_written_or_listed(cluster):
+    async def rows(node, session):
+        return [row async for row in at(cluster, node, session=session, timeout=5).where()]
+
+    writer, reader = Session(), Session()
+    cluster.partition("n3")
+    await at(cluster, "n1", session=writer).insert(TREE)
+    assert [TREE] == await rows("n1", reader)
+    for session in (writer, reader):
+        with pytest.raises(CallTimeout):
+            await rows("n3", session)
+    await cluster.recover()
+    assert [TREE] == await rows("n3", writer)
+
+
+@pytest.fixture
+def slow_rows(monkeypatch):
+    """Lets each group of rows occupy the node for 20 ms."""
+    apply = ManyUpdates._apply
+
+    async def slowly(self, group):
+        current().block_loop(20_000_000)
+        await apply(self, group)
+
+    monkeypatch.setattr(ManyUpdates, "_apply", slowly)
+
+
+@pytest.mark.usefixtures("slow_rows")
+@pytest.mark.parametrize(("timeout_s", "is_complete"), [(4, False), (60, True)])
+@simulated(seeds=1, count=1)
+async def test_burst_of_bulk_insertions_has_no_unknown_outcomes(cluster, timeout_s, is_complete):
+    trees = at(cluster, "n1", timeout=timeout_s)
+    batches = [[replace(TREE, id=f"{batch}-{row}") for row in range(20)] for batch in range(30)]
+    results = await asyncio.gather(*map(trees.insert_many, batches), return_exceptions=True)
+    errors = [each for each in results if each != 20]
+    assert is_complete == (not errors)
+    assert all(each.outcome == "not_applied" for each in errors)
+    assert 20 * results.count(20) == len([row async for row in trees.where()]) > 0
 
 
 @simulated(seeds=1)
