@@ -147,18 +147,7 @@ class StateMethods(OfBoth[Mode]):
             CallError: one of its subclasses.
             ValueError: `read` is not a consistency level.
         """
-        level, options = level_of(read)
-        request = message_of(
-            state_pb2.ListStateRequest,
-            system=system,
-            prefix=entry_key(prefix, parent),
-            page_size=size,
-            page_token=token,
-            level=level,
-            level_options=options,
-        )
-        response = await self._unary("State.List", request, timeout)
-        return [_entry(entry.key, entry.value) for entry in response.entries], response.next_page_token
+        return await list_page(self, system, entry_key(prefix, parent), size, token, read=read, timeout=timeout)
 
     @method
     async def update(  # noqa: PLR0913 - options by name
@@ -394,6 +383,38 @@ class StateClient(StateMethods[Awaited]):
                 yield entry
             if not token:
                 return
+
+
+async def list_page(
+    state: StateMethods[Any],
+    system: str,
+    prefix: str,
+    size: int,
+    token: str,
+    *,
+    read: str | None,
+    timeout: Duration | None,
+    session: Session | None = None,
+) -> tuple[list[StateEntry], str]:
+    """Like `StateMethods.page`, in a session. A node of the previous release would ignore it, but has no tables."""
+    level, options = level_of(read)
+    after = session.tokens(system) if session is not None else []
+    request = message_of(
+        state_pb2.ListStateRequest,
+        system=system,
+        prefix=prefix,
+        page_size=size,
+        page_token=token,
+        level=level,
+        level_options=options,
+        after=after,
+        with_tokens=session is not None,
+    )
+    response = await state._unary("State.List", request, timeout)
+    if session is not None:
+        for seen in response.tokens:
+            session.saw(system, seen, before=after, has_awaited=True)
+    return [_entry(entry.key, entry.value) for entry in response.entries], response.next_page_token
 
 
 class EntryRequests:

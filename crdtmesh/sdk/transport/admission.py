@@ -29,6 +29,11 @@ _ROUND_TRIP_MEMORY_S: Final = 5.0
 REQUESTS_IN_FLIGHT_MAX: Final = 1_024
 """The limit of a client's unary requests. It fills a node's commits, and a node answers as many within a second."""
 
+BULK_LIMITS: Final = ((32 * 1024, 8), (8 * 1024, 32), (2 * 1024, 128))
+"""From each size in bytes, the separate limit of batches of rows or records, whose cost grows with their size."""
+
+_BULK_METHODS: Final = ("State.UpdateMany", "Streams.Append")
+
 COUNTED_S: Final = 2.0
 """How long a request counts toward the limit.
 
@@ -126,10 +131,10 @@ class Admission:
 class RequestLimit:
     """The limit of a client's unary requests of the `LIMITED_METHODS`. Times are on the event loop's clock."""
 
-    def __init__(self) -> None:
+    def __init__(self, limit: int) -> None:
         self._numbers = itertools.count(1)
         self._sent_at: OrderedDict[int, float] = OrderedDict()
-        self._admission = Admission(REQUESTS_IN_FLIGHT_MAX, self._sent_at.__len__)
+        self._admission = Admission(limit, self._sent_at.__len__)
         self._is_recount_due = False
 
     @property
@@ -171,3 +176,18 @@ class RequestLimit:
         self._is_recount_due = not self._admission.has_room
         if self._is_recount_due:
             loop.call_later(_RECOUNT_S, self._recount)
+
+
+class RequestLimits:
+    """All limits of a client's unary requests. Batches have their own, so that they do not hold up small requests."""
+
+    def __init__(self) -> None:
+        self._small = RequestLimit(REQUESTS_IN_FLIGHT_MAX)
+        self._bulk = [(bytes_min, RequestLimit(limit)) for bytes_min, limit in BULK_LIMITS]
+
+    def of(self, method: str, request: Any) -> RequestLimit:
+        """Returns the limit toward which a request counts."""
+        if method not in _BULK_METHODS:
+            return self._small
+        size_bytes = request.ByteSize()
+        return next((limit for bytes_min, limit in self._bulk if size_bytes >= bytes_min), self._small)

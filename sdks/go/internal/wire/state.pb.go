@@ -383,7 +383,11 @@ type ListStateRequest struct {
 	LevelOptions *LevelOptions `protobuf:"bytes,6,opt,name=level_options,json=levelOptions,proto3" json:"level_options,omitempty"`
 	// Only for the records of instances in the system `_mesh`: lists only those of these templates, by their stored names.
 	// A node of the previous release ignores it.
-	Templates     []string `protobuf:"bytes,7,rep,name=templates,proto3" json:"templates,omitempty"`
+	Templates []string `protobuf:"bytes,7,rep,name=templates,proto3" json:"templates,omitempty"`
+	// Session tokens, as in GetStateRequest. A node of the previous release ignores this field and the next.
+	After []string `protobuf:"bytes,8,rep,name=after,proto3" json:"after,omitempty"`
+	// Return session tokens.
+	WithTokens    bool `protobuf:"varint,9,opt,name=with_tokens,json=withTokens,proto3" json:"with_tokens,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -467,11 +471,27 @@ func (x *ListStateRequest) GetTemplates() []string {
 	return nil
 }
 
+func (x *ListStateRequest) GetAfter() []string {
+	if x != nil {
+		return x.After
+	}
+	return nil
+}
+
+func (x *ListStateRequest) GetWithTokens() bool {
+	if x != nil {
+		return x.WithTokens
+	}
+	return false
+}
+
 type ListStateResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Entries []*StateEntry          `protobuf:"bytes,1,rep,name=entries,proto3" json:"entries,omitempty"`
 	// Empty on the last page.
 	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	// If requested, a session token for each shard; see GetStateResponse.
+	Tokens        []string `protobuf:"bytes,3,rep,name=tokens,proto3" json:"tokens,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -518,6 +538,13 @@ func (x *ListStateResponse) GetNextPageToken() string {
 		return x.NextPageToken
 	}
 	return ""
+}
+
+func (x *ListStateResponse) GetTokens() []string {
+	if x != nil {
+		return x.Tokens
+	}
+	return nil
 }
 
 type StateEntry struct {
@@ -2208,7 +2235,7 @@ const file_crdtmesh_v1_state_proto_rawDesc = "" +
 	"\x05value\x18\x03 \x01(\v2\x12.crdtmesh.v1.ValueR\x05value\x12\x14\n" +
 	"\x05token\x18\x04 \x01(\tR\x05token\x12'\n" +
 	"\rexpires_at_ms\x18\x05 \x01(\x04H\x00R\vexpiresAtMs\x88\x01\x01B\x10\n" +
-	"\x0e_expires_at_ms\"\x86\x02\n" +
+	"\x0e_expires_at_ms\"\xbd\x02\n" +
 	"\x10ListStateRequest\x12\x16\n" +
 	"\x06system\x18\x01 \x01(\tR\x06system\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\tR\x06prefix\x12\x1b\n" +
@@ -2217,10 +2244,14 @@ const file_crdtmesh_v1_state_proto_rawDesc = "" +
 	"page_token\x18\x04 \x01(\tR\tpageToken\x12(\n" +
 	"\x05level\x18\x05 \x01(\x0e2\x12.crdtmesh.v1.LevelR\x05level\x12>\n" +
 	"\rlevel_options\x18\x06 \x01(\v2\x19.crdtmesh.v1.LevelOptionsR\flevelOptions\x12\x1c\n" +
-	"\ttemplates\x18\a \x03(\tR\ttemplates\"n\n" +
+	"\ttemplates\x18\a \x03(\tR\ttemplates\x12\x14\n" +
+	"\x05after\x18\b \x03(\tR\x05after\x12\x1f\n" +
+	"\vwith_tokens\x18\t \x01(\bR\n" +
+	"withTokens\"\x86\x01\n" +
 	"\x11ListStateResponse\x121\n" +
 	"\aentries\x18\x01 \x03(\v2\x17.crdtmesh.v1.StateEntryR\aentries\x12&\n" +
-	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"_\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x16\n" +
+	"\x06tokens\x18\x03 \x03(\tR\x06tokens\"_\n" +
 	"\n" +
 	"StateEntry\x12'\n" +
 	"\x03key\x18\x01 \x01(\v2\x15.crdtmesh.v1.StateKeyR\x03key\x12(\n" +

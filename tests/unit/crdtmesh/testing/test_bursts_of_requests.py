@@ -5,7 +5,7 @@ from unittest import mock
 
 import pytest
 
-from crdtmesh.sdk import CallError, System
+from crdtmesh.sdk import CallError, Record, System
 from crdtmesh.sdk.transport import admission
 from crdtmesh.sdk.transport.unary import UnaryCalls
 from crdtmesh.testing import simulated
@@ -13,6 +13,7 @@ from crdtmesh.testing import simulated
 pytestmark = pytest.mark.filterwarnings("ignore:no handler or program ran")  # these tests check the client
 
 LIMIT = 8
+BULK_LIMIT = 3
 BURST = 200
 
 
@@ -33,6 +34,7 @@ def slow_node(monkeypatch):
 
     monkeypatch.setattr(UnaryCalls, "call", slowly)
     monkeypatch.setattr(admission, "REQUESTS_IN_FLIGHT_MAX", LIMIT)
+    monkeypatch.setattr(admission, "BULK_LIMITS", [(2_048, BULK_LIMIT)])
 
 
 def burst(client, key="visits", count=BURST):
@@ -49,8 +51,9 @@ async def test_burst_has_no_unknown_outcomes(cluster, timeout_s, is_complete):
     assert BURST - len(errors) == await cluster.client().counter("s", "visits").get()
 
 
+@pytest.mark.parametrize("is_bulk", [False, True])
 @simulated(System("s"), seeds=1, count=1)
-async def test_burst_of_table_writes_keeps_to_the_limit(cluster):
+async def test_burst_of_table_writes_or_appends_keeps_to_its_limit(cluster, is_bulk):
     call, counts = UnaryCalls.call, [0]
 
     async def counted(self, method, request, **options):
@@ -60,10 +63,14 @@ async def test_burst_of_table_writes_keeps_to_the_limit(cluster):
         finally:
             counts.append(counts[-1] - 1)
 
-    trees = cluster.client().table("s", "trees", key="id")
+    client, note = cluster.client(), "x" * 4_096 * is_bulk
+    trees, soil = client.table("s", "trees", key="id"), client.stream("s", "soil")
     with mock.patch.object(UnaryCalls, "call", counted):
-        await asyncio.gather(*(trees.insert_many([{"id": str(number)}]) for number in range(3 * LIMIT)))
-    assert LIMIT == max(counts)
+        await asyncio.gather(
+            *(trees.insert_many([{"id": str(number), "note": note}]) for number in range(2 * LIMIT)),
+            *(soil.append_many([Record(note)]) for _ in range(2 * LIMIT)),
+        )
+    assert (BULK_LIMIT if is_bulk else LIMIT) == max(counts)
 
 
 @simulated(System("s"), seeds=1, count=1)
