@@ -11,7 +11,7 @@ cart. No acknowledged call is lost, because it is stored on a majority of the no
 
 from dataclasses import dataclass, field
 
-from crdtmesh.sdk import Context, System, action
+from crdtmesh.sdk import Context, Refused, System, action
 
 system = System("market")
 
@@ -55,7 +55,7 @@ class ShoppingCart:
         """Pays for the whole cart and returns its contents. Raises if the amount is too small."""
         total = self.total(ctx)
         if cents < total:
-            raise ValueError(f"expected {total} cents, got {cents}")
+            raise Refused("wrong_amount", f"expected {total} cents, got {cents}")
         ctx.state.is_paid = True
         return ctx.state
 

@@ -10,7 +10,7 @@ Each error says in `outcome` whether anything was changed, so a script knows whe
 import os
 import sys
 
-from crdtmesh.sdk.errors import HandlerError
+from crdtmesh.sdk.errors import Refused
 from crdtmesh.sdk.sync import Client
 from examples.cart import Cart, Line
 
@@ -24,7 +24,7 @@ def main(name: str) -> None:
         cart.put(Line("tea", 350, count=2))
         try:
             cart.pay(500)
-        except HandlerError as error:
+        except Refused as error:
             print(f"{error} ({error.outcome})")
         bought = client.invoke("market", name, "pay", 820, write="all", returns=Cart)
         print(", ".join(f"{line.count} x {line.item}" for line in bought.lines))

@@ -10,7 +10,7 @@ The client calls the desk and receives the till's result. Desk, store and till m
 from dataclasses import dataclass
 from typing import Any
 
-from crdtmesh.sdk import Context, PNCounter, System, action
+from crdtmesh.sdk import Context, PNCounter, Refused, System, action
 
 CENTS = {"tea": 350, "coffee": 420}
 
@@ -41,7 +41,7 @@ class Desk:
     def order(self, ctx: Context, order: Order) -> Any:
         """Rejects unknown items, and forwards other orders unchanged to the store."""
         if order.item not in CENTS:
-            raise ValueError(f"no {order.item} here")
+            raise Refused("unknown_item", f"no {order.item} here")
         return ctx.forward("store", "pack")
 
 

@@ -16,7 +16,7 @@ A shop keeps selling, listing and pricing during a partition. When the partition
 - a price is a last-writer-wins register, so all shops end with the same one.
 """
 
-from crdtmesh.sdk import Context, LWWRegister, ORSet, PNCounter, System, action
+from crdtmesh.sdk import Context, LWWRegister, ORSet, PNCounter, Refused, System, action
 
 PRODUCTS = ("apples", "bread", "milk")
 LISTS = ("monday", "saturday")
@@ -38,7 +38,7 @@ class Stock:
     def sell(self, ctx: Context[PNCounter], amount: int = 1) -> int:
         """Takes from the stock. Raises if this shop sees too little stock."""
         if amount > ctx.state.value:
-            raise ValueError(f"only {ctx.state.value} left")
+            raise Refused("sold_out", f"only {ctx.state.value} left")
         ctx.state.decrement(amount)
         return ctx.state.value
 
@@ -78,7 +78,7 @@ class Price:
     def change(self, ctx: Context[LWWRegister[int]], cents: int) -> int:
         """Sets the price in all shops."""
         if cents <= 0:
-            raise ValueError(f"expected a price above zero, got {cents}")
+            raise Refused("invalid_price", f"expected a price above zero, got {cents}")
         ctx.state.set(cents)
         return cents
 

@@ -8,6 +8,7 @@ import pytest
 from crdtmesh.trial.cluster import Cluster
 from tests.e2e.cli import eventually
 from tests.e2e.conftest import linked
+from tests.node_warnings import assert_no_warnings
 from tests.sdks.toolchains import ROOT, SDKS, require, run
 
 
@@ -52,6 +53,7 @@ async def test_canteen_counts_each_sale_once_through_a_partition_and_a_crash(clu
     assert 400 == await request(north, "PUT", "dishes/soup", {})
     assert {"name": "soup", "priceCents": 450} == await request(north, "PUT", "dishes/soup", {"priceCents": 450})
     assert {"number": "west-1", "priceCents": 450} == await sell_once_listed(west, "soup", "a")
+    await assert_no_warnings([node.log_path for node in nodes], [node.grpc for node in nodes])
 
     async def is_partitioned():
         return not await linked([west, north])

@@ -1,4 +1,4 @@
-"""Runs the commands in the examples' docstrings on a real node."""
+"""Runs the commands in the examples' docstrings and in the farm's README on a real node."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import asyncio
 import importlib
 import shlex
 import signal
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -14,6 +15,9 @@ from crdtmesh.sdk.client.client import Client
 from crdtmesh.trial.local_node import LocalNode
 from tests.e2e.cli import crdtmesh, ended, eventually, python, start_python
 from tests.e2e.conftest import Nodes, hosted
+from tests.node_warnings import assert_no_warnings
+
+ROOT = Path(__file__).parents[3]
 
 
 async def started(nodes: Nodes, name: str) -> tuple[LocalNode, list[list[str]]]:
@@ -27,7 +31,7 @@ async def started(nodes: Nodes, name: str) -> tuple[LocalNode, list[list[str]]]:
 
 
 CHECKED_OUT = """\
-ValueError: expected 820 cents, got 500 (not_applied)
+expected 820 cents, got 500 (not_applied)
 1 x milk, 2 x tea
 [True]"""
 WORKED = '{"@type": "type.googleapis.com/google.protobuf.Duration", "value": "5400s"}'
@@ -59,6 +63,22 @@ async def test_the_commands_of_an_example_print_what_it_promises(nodes: Nodes, n
         # Effects and messages may arrive after the next command starts, so read-only commands are repeated.
         is_read = command[-1] in ("sum", "read")
         assert await eventually(says, timeout_s=15.0 if is_read else 0.0), command
+    await assert_no_warnings([node.log_path], [node.grpc])
+
+
+async def test_commands_of_the_farms_readme_run_without_a_warning(nodes: Nodes) -> None:
+    lines = (ROOT / "examples/farm/README.md").read_text().replace(" examples/", f" {ROOT}/examples/").splitlines()
+    up, *commands = [shlex.split(line)[1:] for line in lines if line.startswith("crdtmesh ")]
+    assert ["up", "--name", "north"] == up[:3]
+    node = await nodes.start("north", *up[3:])
+    assert await eventually(lambda: hosted([node]))
+
+    for command, printed in zip(commands, ("minutes", "null", "moisture", "sown in May"), strict=True):
+        ran = await crdtmesh(*command, endpoint=node.grpc)
+        assert 0 == ran.code, ran.err
+        assert printed in ran.out + ran.err
+        assert "warning" not in ran.err
+    await assert_no_warnings([node.log_path], [node.grpc])
 
 
 async def test_egg_timer_finishes_on_time_and_the_clock_ticks_by_itself(nodes: Nodes) -> None:
@@ -77,6 +97,7 @@ async def test_egg_timer_finishes_on_time_and_the_clock_ticks_by_itself(nodes: N
 
         assert await eventually(done)
         assert await eventually(ticked)
+    await assert_no_warnings([node.log_path], [node.grpc])
 
 
 async def test_visitor_is_in_the_room_while_its_program_runs(nodes: Nodes) -> None:
@@ -103,3 +124,4 @@ async def test_visitor_is_in_the_room_while_its_program_runs(nodes: Nodes) -> No
         return "[]" == (await crdtmesh(*people, endpoint=node.grpc)).out.strip()
 
     assert await eventually(is_empty)
+    await assert_no_warnings([node.log_path], [node.grpc])

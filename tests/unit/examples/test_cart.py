@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from crdtmesh.sdk import Context
+from crdtmesh.sdk import Context, Refused
 from examples.cart import Cart, Line, ShoppingCart
 
 
@@ -14,7 +14,7 @@ def test_lines_add_up_until_they_are_paid() -> None:
     assert 1 == cart.put(ctx, Line("milk", 120, 2))
     assert 2 == cart.put(ctx, Line("bread", 300))
     assert 540 == cart.total(ctx)
-    with pytest.raises(ValueError, match="expected 540 cents"):
+    with pytest.raises(Refused, match="expected 540 cents"):
         cart.pay(ctx, 500)
     assert cart.pay(ctx, 540).is_paid
     assert 1 == cart.put(ctx, Line("tea", 350))

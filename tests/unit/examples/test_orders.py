@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from crdtmesh.sdk import Context
+from crdtmesh.sdk import Context, Refused
 from crdtmesh.testing import ActorTestKit
 from examples.orders import Desk, Ledger, Order, Parcel, Store, Till, system
 
@@ -22,7 +22,7 @@ def test_the_desk_forwards_what_is_sold() -> None:
     Desk().order(ctx, Order("tea"))
     assert ctx.asks is not None
     assert "store" == ctx.asks.workflow.forward.actor
-    with pytest.raises(ValueError, match="no jam here"):
+    with pytest.raises(Refused, match="no jam here"):
         Desk().order(ctx, Order("jam"))
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from crdtmesh.sdk import Context, LWWRegister, ORSet, PNCounter
+from crdtmesh.sdk import Context, LWWRegister, ORSet, PNCounter, Refused
 from crdtmesh.sdk.actors.loading import load_system
 from examples.shops import Price, ShoppingList, Stock, system
 
@@ -12,7 +12,7 @@ from examples.shops import Price, ShoppingList, Stock, system
 def test_stock_is_sold_as_long_as_there_is_some() -> None:
     ctx = Context(PNCounter(3))
     assert 1 == Stock().sell(ctx, 2)
-    with pytest.raises(ValueError, match="only 1 left"):
+    with pytest.raises(Refused, match="only 1 left"):
         Stock().sell(ctx, 2)
     assert 6 == Stock().deliver(ctx, 5)
     assert 6 == Stock().level(ctx)
@@ -30,7 +30,7 @@ def test_lists_hold_each_item_once() -> None:
 def test_prices_are_above_zero() -> None:
     ctx: Context[LWWRegister[int]] = Context(LWWRegister())
     assert Price().show(ctx) is None
-    with pytest.raises(ValueError, match="above zero"):
+    with pytest.raises(Refused, match="above zero"):
         Price().change(ctx, 0)
     assert 120 == Price().change(ctx, 120)
     assert 120 == Price().show(ctx)
