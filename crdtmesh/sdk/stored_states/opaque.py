@@ -263,7 +263,7 @@ class OpaqueType:
         """
         try:
             value = self._check(payloads.decode(type_url, data))
-            check_round_trip(original, value, self.annotation)
+            check_round_trip(original, value, self.annotation, is_input=self._is_event)
         except Mismatch as mismatch:
             place = f"an event doesn't fit {self.name}" if self._is_event else "ctx.state"
             raise payloads.PayloadError(f"{place}: {mismatch}") from None

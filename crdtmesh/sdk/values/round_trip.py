@@ -11,14 +11,16 @@ from crdtmesh.sdk.values.type_hints import field_types, is_typed_dict, known_key
 from crdtmesh.wire.model_notes import SCALARS, children_of, is_model, sent_fields
 
 
-def check_round_trip(value: Any, read: Any, annotation: Any) -> None:
+def check_round_trip(value: Any, read: Any, annotation: Any, *, is_input: bool = False) -> None:
     """Checks that `read`, the decoded form of `value`, has lost nothing.
 
     Conversions that lose no data are accepted, such as a tuple that comes back as a list, and so is whatever the
-    class's own validators do. `annotation` is that of the state or field that contains the value.
+    class's own validators do. `annotation` is that of the state or field that contains the value. With
+    `is_input`, no handler looks up the keys of `value` again, so text may stand for a key of another type. That holds
+    for an event, and for a dict in the place of a record, as from imported JSON.
 
     Raises:
-        Mismatch: an object came back as another class, or a dict has lost a key or got it back as text.
+        Mismatch: an object came back as another class, or a dict has lost a key or got it back as another type.
     """
     if type(value) in SCALARS or compares_equal(value, read):
         return
@@ -30,7 +32,10 @@ def check_round_trip(value: Any, read: Any, annotation: Any) -> None:
         raise Mismatch(f"a {kind.__name__} would be read back as a {read_kind.__name__}; {remedy}")
     children, read_children = children_of(value), children_of(read)
     if isinstance(value, dict):
+        is_input = is_input or is_record
         _check_keys(value, read)
+        if not is_input:
+            _check_text_keys(value, read)
         _check_declared(value, read, annotation)
     if isinstance(value, list | tuple | set | frozenset) and isinstance(read, list | tuple | set | frozenset):
         if len(value) != len(read):
@@ -45,7 +50,8 @@ def check_round_trip(value: Any, read: Any, annotation: Any) -> None:
             children, read_children = children_of(sorted(value, key=_name)), children_of(sorted(read, key=_name))
     declared: Any = type(read)
     for step in children.keys() & read_children.keys():
-        check_round_trip(children[step], read_children[step], field_types(declared)[step] if is_record else annotation)
+        inner = field_types(declared)[step] if is_record else annotation
+        check_round_trip(children[step], read_children[step], inner, is_input=is_input)
 
 
 def _check_keys(value: dict[Any, Any], read: Any) -> None:
@@ -55,6 +61,16 @@ def _check_keys(value: dict[Any, Any], read: Any) -> None:
             (text,) = json_value({key: None})
             if text in read:
                 raise Mismatch(f"the key {key!r:.64} would be read back as {text!r:.64}; use text as the key")
+
+
+def _check_text_keys(value: dict[Any, Any], read: Any) -> None:
+    """Refuses a key such as "7" if it comes back as its declared type, because the next turn would not find it."""
+    if not isinstance(read, dict) or not read or any(type(key) is str for key in read):
+        return
+    for key in value:
+        if type(key) is str and key not in read:
+            kind = type(next(iter(read))).__name__
+            raise Mismatch(f"the key {key!r:.64} is text, but would be read back as {kind}; convert it to that type")
 
 
 def _check_declared(value: dict[Any, Any], read: Any, annotation: Any) -> None:

@@ -191,6 +191,24 @@ def test_key_is_checked_beside_an_item_that_comes_back_as_another_class():
         after_turns(dict, encode({}), lambda state: state.update(last=(date(2030, 1, 2), {7: 1})))
 
 
+class Visits(BaseModel):
+    by_room: dict[int, int] = {}
+
+
+@pytest.mark.filterwarnings("ignore:Pydantic serializer warnings")
+def test_text_key_that_would_come_back_as_its_declared_type_fails_its_turn():
+    with pytest.raises(PayloadError, match="the key '2030-01-02' is text, but would be read back as date"):
+        after_turns(dict[date, int], encode({}), lambda state: state.update({"2030-01-02": 1}))
+    with pytest.raises(PayloadError, match="the key '7' is text, but would be read back as int"):
+        after_turns(Visits, encode({}), lambda state: state.by_room.update({"7": 1}))
+
+
+def test_text_keys_are_accepted_in_the_json_of_a_whole_record():
+    imported = {"monday": {"by_room": {"7": 1}}}
+
+    assert imported == decode(*after_turns(dict[str, Visits], encode({}), lambda _: imported))
+
+
 def test_key_of_a_declared_type_is_stored():
     class Rooms(BaseModel):
         by_number: dict[int, str] = {}
