@@ -115,6 +115,10 @@ def test_query_has_the_rows_and_columns_that_times_in_utc_give(tables, plain, qu
         "SELECT max(coalesce(main.sale.at, NULL)) FROM sale",
         "SELECT value.key FROM sale, json_each(calls) AS value ORDER BY value.value, size",
         "SELECT n.key FROM sale, json_each(calls), json_each('[\"Ann\"]') n WHERE n.value = 'ann' COLLATE NOCASE",
+        "SELECT max(value) FROM sale, json_each(calls) WHERE 'Ann' = 'ann' COLLATE NOCASE",
+        "SELECT max(c.value) FROM sale, json_each(calls) c, json_each('[\"A\"]') n WHERE n.value = 'a' COLLATE NOCASE",
+        "SELECT n.key FROM sale, json_each(calls), json_each('[\"Ab\"]') n WHERE n.value = 'a' || 'b' COLLATE NOCASE",
+        "SELECT key FROM sale, json_each(calls) WHERE value > (SELECT at FROM sale WHERE size = '2' COLLATE NOCASE)",
         "SELECT max(calls ->> s.size), max(calls ->> abs(0)), max(visit ->> ('$.' || 'left')) FROM sale s",
     ],
 )

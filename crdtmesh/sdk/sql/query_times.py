@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from crdtmesh.common.state_formats import TIME, Shape
 from crdtmesh.sdk.sql.query_operands import Operands, Span
-from crdtmesh.sdk.sql.query_words import BOUNDARIES, COMPARISONS, Words
+from crdtmesh.sdk.sql.query_words import BOUNDARIES, Words
 from crdtmesh.sdk.sql.table import Table
 
 # The functions that can return one of their arguments, or its value in another row.
@@ -80,8 +80,9 @@ class _Times:
         for at in range(len(words.all)):
             if words[at - 1] == "->>" and (last := operands.end_of_term(at)) and self._selects_time(last, at - 2):
                 self._ends.add(last)
-        if self._has_timed_elements and not _compares_by_own_collation(words):
-            self._ends.update(at for at in range(len(words.all)) if _is_element(words, at))
+        if self._has_timed_elements:
+            elements = {at for at in range(len(words.all)) if _is_element(words, at)}
+            self._ends.update(elements.difference(_left_of_own_collation(words, operands)))
         self._visit_compound(operands.selects(0, len(words.all)))
         for operand, others, is_in_query in operands.comparisons():
             # `IN` with a list uses only the collation of its left operand.
@@ -168,9 +169,13 @@ def _is_time(shape: Shape) -> bool:
     return any(each.kind == TIME for each in shape.members)
 
 
-def _compares_by_own_collation(words: Words) -> bool:
-    """Whether a query has a comparison such as `value = 'a' COLLATE NOCASE`. A collation on its left would win."""
-    return any(word == "collate" and words[at - 2] in COMPARISONS for at, word in enumerate(words.all))
+def _left_of_own_collation(words: Words, operands: Operands) -> Iterator[int]:
+    """Yields the positions of the left operand of each `value = 'a' COLLATE NOCASE`, where a collation would win."""
+    for operand, others, _ in operands.comparisons():
+        for other in others:
+            tokens = words.all[other.first : other.last + 1]
+            if words[other.last - 1] == "collate" or ("collate" in tokens and "select" not in tokens):
+                yield from range(operand.first, operand.last + 1)
 
 
 def _is_element(words: Words, at: int) -> bool:
