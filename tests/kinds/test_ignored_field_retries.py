@@ -91,6 +91,17 @@ def release(*, is_new, fails):
             pass_on = Clerk.pass_on
             pass_to_gate = Clerk.pass_to_gate
 
+    for name, state in {"desk": None, "ledger": dict}.items():
+
+        @system.actor(name, state=state)
+        class Front:
+            @action
+            def charge(self, ctx: Context, bill: dict):
+                if ctx.ref.name == "desk":
+                    return ctx.forward("cashier", "charge")
+                ctx.state[bill["way"]] = 1
+                return ctx.pipe("cashier", "charge", bill)
+
     @system.actor("listener")
     class Listener:
         @listens("bills")
@@ -109,10 +120,10 @@ async def ignore(cluster, field="tip", **options):
     await cluster.client().unary("Actors.IgnoreField", request, None)
 
 
-async def charge(cluster, ways, *, is_job=False):
+async def charge(cluster, ways, *, is_job=False, first="cashier"):
     request = cluster.client().submit if is_job else partial(cluster.client().send, delay=0)
     for way in ways:
-        await request("shop", "cashier", "charge", {"way": way, "cents": 5, "tip": 1})
+        await request("shop", first, "charge", {"way": way, "cents": 5, "tip": 1})
     await cluster.advance(10)
 
 
@@ -132,25 +143,32 @@ async def outcome(cluster):
 ONCE = dict.fromkeys([*FINISHED, *REFUSED, "second nested"], 1)
 
 
-def test_retry_without_the_field_repeats_no_request():
+# How much work is refused, by the actor that gets it first. The last two pass the bill on to the cashier, whose nested
+# calls are then identified by their position, so that "nested sum" finishes.
+FIRST_ACTORS = {"cashier": len(REFUSED), "desk": len(REFUSED) - 1, "ledger": len(REFUSED) - 1}
+
+
+@pytest.mark.parametrize("first", FIRST_ACTORS)
+def test_retry_without_the_field_repeats_no_request(first):
     async def scenario(cluster):
-        await charge(cluster, FINISHED + REFUSED)
+        await charge(cluster, FINISHED + REFUSED, first=first)
         await deploy(cluster, is_new=False, fails=False)
         await ignore(cluster)
-        assert (ONCE, len(REFUSED)) == await outcome(cluster)
+        assert (ONCE, FIRST_ACTORS[first]) == await outcome(cluster)
         await deploy(cluster, is_new=True, fails=False)
         assert (ONCE, 0) == await outcome(cluster)
 
     simulate(release(is_new=True, fails=True), scenario)
 
 
-def test_retry_with_the_field_repeats_no_request_of_an_attempt_without_it():
+@pytest.mark.parametrize("first", FIRST_ACTORS)
+def test_retry_with_the_field_repeats_no_request_of_an_attempt_without_it(first):
     async def scenario(cluster):
         await deploy(cluster, is_new=False, fails=True)
         await ignore(cluster)
-        await charge(cluster, FINISHED + REFUSED)
+        await charge(cluster, FINISHED + REFUSED, first=first)
         await deploy(cluster, is_new=True, fails=False)
-        assert (ONCE, len(REFUSED)) == await outcome(cluster)
+        assert (ONCE, FIRST_ACTORS[first]) == await outcome(cluster)
 
     simulate(release(is_new=True, fails=True), scenario)
 
@@ -188,6 +206,20 @@ def test_pipe_with_the_field_fails_if_its_target_may_have_got_a_result_without_i
     simulate(release(is_new=True, fails=True), scenario)
 
 
+@pytest.mark.parametrize("is_job", [False, True])
+def test_forwarded_work_that_has_piped_its_result_is_booked_once_without_the_field(is_job):
+    ways = ["clerk", "single", "crdt", "late pipe", "nested", "nested sum", "job"]
+
+    async def scenario(cluster):
+        await charge(cluster, ways, is_job=is_job, first="desk")
+        await deploy(cluster, is_new=False, fails=False)
+        await ignore(cluster)
+        bookings, _ = await outcome(cluster)
+        assert Counter([*ways, "second nested"]) == bookings
+
+    simulate(release(is_new=True, fails=True), scenario)
+
+
 def test_work_that_is_due_after_the_ignoring_has_ended_is_retried_freely():
     async def scenario(cluster):
         await deploy(cluster, is_new=False, fails=True)
@@ -201,15 +233,16 @@ def test_work_that_is_due_after_the_ignoring_has_ended_is_retried_freely():
     simulate(release(is_new=True, fails=True), scenario)
 
 
-def test_work_waits_while_the_other_release_may_run_it_beyond_a_partition():
+@pytest.mark.parametrize("first", ["cashier", "desk"])
+def test_work_waits_while_the_other_release_may_run_it_beyond_a_partition(first):
     async def scenario(cluster):
         for node in cluster.names:
             cluster.restart(f"{node}.host", release(is_new=False, fails=False))
         await cluster.recover()
         await ignore(cluster)
         bill = {"cents": 5, "tip": 1}
-        await cluster.client("n1").send("shop", "cashier", "charge", {"way": "call", **bill}, delay=20)
-        await cluster.client("n1").submit("shop", "cashier", "charge", {"way": "sum", **bill}, delay=20)
+        await cluster.client("n1").send("shop", first, "charge", {"way": "call", **bill}, delay=20)
+        await cluster.client("n1").submit("shop", first, "charge", {"way": "sum", **bill}, delay=20)
         await wait(1)
         cluster.partition("n1")
         for node in ("n2", "n3"):

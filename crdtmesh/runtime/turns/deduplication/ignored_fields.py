@@ -14,15 +14,17 @@ import re
 from collections.abc import Iterable
 from typing import Any, Final
 
-from crdtmesh.common.call_metadata import ATTEMPT_METADATA
+from crdtmesh.common.call_metadata import ATTEMPT_METADATA, JOB_ENDED_METADATA
 from crdtmesh.common.entry_keys import IGNORED_FIELDS_PREFIX, INSTANCE_SEPARATOR, MESH_SYSTEM
+from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.state.entries.operation_ids import IdSource
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.kernel.kernel import Kernel
-from crdtmesh.runtime.messages import CallFailure, not_applied
-from crdtmesh.runtime.origins import QUEUED
+from crdtmesh.runtime.messages import CallExtra, CallFailure, not_applied
+from crdtmesh.runtime.origins import QUEUED, route_id_source
 from crdtmesh.runtime.records.records import Turn
 from crdtmesh.runtime.turns.deduplication.task_pins import StoredWork
 
@@ -44,11 +46,21 @@ def ending(names: Iterable[str], now_ms: int) -> list[Operation]:
     return operations
 
 
+def is_route_of_task(extra: CallExtra | None) -> bool:
+    """Whether a call is a pipe or forward of stored work, whose target may ignore a field as the work itself may.
+
+    A reply action's route is exempt, because a host reads a queued call with its metadata as the job's outcome.
+    """
+    if extra is None or not extra.hops or not extra.work.owner or JOB_ENDED_METADATA in extra.metadata:
+        return False
+    return route_id_source(extra.metadata.get(OPERATION_METADATA, "")) is IdSource.TASK
+
+
 def may_lack_field(kernel: Kernel, turn: Turn) -> bool:
     """Whether a host may have dropped a field in any attempt of the stored work that a turn is part of."""
     if turn.work.may_lack_field:
         return True
-    if not turn.work.owner or turn.origin not in QUEUED:
+    if not turn.work.owner or not (turn.origin in QUEUED or is_route_of_task(turn.extra)):
         return False
     view = kernel.replica.read(action_key(IGNORED_FIELDS_PREFIX, "ORSet", turn.actor, turn.action))
     if view is None:
