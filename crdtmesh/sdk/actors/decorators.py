@@ -179,7 +179,7 @@ def timer(
     def mark(method: F) -> F:
         marks = _marks(method)
         if marks.timer_ms is not None:
-            warnings.warn(f"timer: a method has only one period; every={every} replaces the other", stacklevel=2)
+            raise DefinitionError("timer: a method has only one period; declare another method for the second")
         marks.timer_ms = round(every_s * 1_000)
         return method
 

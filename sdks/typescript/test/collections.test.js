@@ -37,6 +37,17 @@ test('a value that is changed in place counts only if it is put and committed', 
   assert.deepEqual(state.get('milk'), { stock: 4 })
 })
 
+test('a write to the value of a map or set throws, and reading or sorting it works', () => {
+  const [map, counts, set] = [loaded({ milk: 1 }), new PNCounterMap(), new ORSet()]
+  set.load(['tea', 'milk'])
+  assert.throws(() => Object.assign(map.value, { milk: 2 }), TypeError)
+  assert.throws(() => delete map.value.milk, TypeError)
+  assert.throws(() => counts.value.milk++, TypeError)
+  assert.throws(() => set.value.push('rice'), TypeError)
+  assert.deepEqual({ ...map.value, tea: 2 }, Object.assign(structuredClone(map.value), { tea: 2 }))
+  assert.deepEqual(set.value.sort(), ['milk', 'tea'])
+})
+
 /** Runs `edit` twice on a state that `fill` has written. */
 async function editTwice(State, fill, edit) {
   const tested = new TestActor('shop', actor('menu', State, { fill, edit }))

@@ -158,6 +158,11 @@ async def test_state_of_a_remote_system_is_refused_but_can_be_cleared(client: Cl
         lambda: client.counter("office", "stock").increment(1),
         lambda: anext(aiter(client.watch("nowhere"))),
         lambda: client.lock("office", "stocktaking").__aenter__(),
+        lambda: client.publish("office", "news", "open", keep=True),
+        lambda: client.create_subscription("office", "news", "packing"),
+        lambda: anext(aiter(client.subscribe("office", "news"))),
+        lambda: anext(aiter(client.history("office", "desk"))),
+        lambda: anext(aiter(client.table("office", "staff", key="id").where())),
     )
     for use in uses * 6:  # also after the client has changed its transport
         with pytest.raises(CallError, match="is remote, so its state is not here"):

@@ -183,6 +183,7 @@ async def test_revoked_token_is_refused_by_a_node_with_another_identity_folder(g
 
     assert await eventually(is_copied)  # so that a restore of its store cannot undo the revocation
     assert "forbidden" == (await guarded.client("status", token=token)).error()["code"]
+    assert 0 == (await crdtmesh("tokens", "issue", "till", "--role", "client", "--identity-dir", str(folder))).code
 
 
 async def test_arguments_of_delayed_calls_are_for_operators(guarded: Guarded) -> None:

@@ -69,12 +69,18 @@ class Messages:
         self._system = system
         self._starts = ReaderStarts()
 
+    def refuse_remote(self, system: str) -> None:
+        """Raises `Failed` if a system is in another mesh, because its topics and histories are there too."""
+        if refusal := self._engine.runtime.reports.remote_state_refusal(system or self._system):
+            raise Failed(ErrorCode.INVALID_REQUEST, refusal)
+
     async def publish(self, request: actors_pb2.PublishRequest, timeout_ms: int = 0) -> None:
         """Sends a message to all subscribers, if the client may call the action of each.
 
         `timeout_ms` limits the wait for the subscriptions, so that the client learns its cause.
         """
         system = request.system or self._system
+        self.refuse_remote(system)
         payload = (request.value.type_url, request.value.value) if request.HasField("value") else (NOOP_URL, b"")
         broadcast = Broadcast(request.topic, "", *payload, is_kept=request.keep, expires_ms=request.expires_ms)
         check_name("topic", request.topic)
@@ -91,6 +97,7 @@ class Messages:
 
     async def create(self, system: str, topic: str, name: str, timeout_ms: int = 0) -> bool:
         """Creates a named subscription. Returns False if it existed."""
+        self.refuse_remote(system)
         actor = subscription_of(system or self._system, topic, name)
         subscribe = self._engine.runtime.publishing.subscribe
         type_url, _ = done(await self._pending.request(subscribe, actor, topic, timeout_ms))

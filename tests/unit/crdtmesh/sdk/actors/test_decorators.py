@@ -104,9 +104,9 @@ def test_options_that_do_not_fit_are_refused(options: dict[str, Any], words: str
         System("s").actor("a", **options)
 
 
-def test_second_period_of_one_method_gets_a_warning() -> None:
+def test_second_period_of_one_method_is_refused() -> None:
     once = timer(every=2)(lambda self, ctx: None)
-    with pytest.warns(UserWarning, match="only one period; every=6 replaces"):
+    with pytest.raises(DefinitionError, match="only one period"):
         timer(every=6)(once)
 
 
