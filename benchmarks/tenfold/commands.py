@@ -55,7 +55,7 @@ async def histories(run: Run) -> None:
         async with run.row(row):
             report = await run.worker.ask("actors", "rebuild", f"{SYSTEM}/{actor}", "--force", "--format", "json")
         verify(run.size, json.loads(report)["events"])
-    async with run.row("delete"):
+    async with run.deleting_row("delete"):
         await python.delete(run, "account", names)
 
 

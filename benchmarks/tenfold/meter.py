@@ -14,6 +14,7 @@ from typing import Any, Final, TypeVar
 from benchmarks.load import verify
 from benchmarks.processes import Server
 from benchmarks.tenfold.workers import Worker
+from crdtmesh.replication.state.expiry.expiry import GRACE_MS
 from crdtmesh.sdk import Client
 
 T = TypeVar("T")
@@ -27,6 +28,7 @@ _POLL_S: Final = 0.04
 _IDLE_CPU_S: Final = 0.002  # in one poll
 _SETTLE_POLLS_MAX: Final = 500
 _WAIT_S_MAX: Final = 300
+_REMOVAL_S: Final = GRACE_MS / 1000 + 0.3
 
 
 def cpu_s(pid: int) -> float:
@@ -66,6 +68,13 @@ class Run:
         before_s = await self._settled_s()
         yield
         self.costs_s[name] = (await self._settled_s() - before_s) / (operations or self.size)
+
+    @contextlib.asynccontextmanager
+    async def deleting_row(self, name: str, operations: int = 0) -> AsyncIterator[None]:
+        """Like `row`, and waits for the removal of what the block deleted. Otherwise only a long run would include it."""
+        async with self.row(name, operations):
+            yield
+            await asyncio.sleep(_REMOVAL_S)
 
     async def each(self, name: str, items: Iterable[T], call: Callable[[T], Awaitable[Any]]) -> list[Any]:
         """Measures one call for each item, and returns the results."""

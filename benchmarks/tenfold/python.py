@@ -136,7 +136,7 @@ async def locks(run: Run) -> None:
     """Many locks that are held together, and many programs that wait for one lock."""
     held = [run.client.lock(SYSTEM, name, ttl=600) for name in run.names()]
     verify(True, all(await run.each("acquire", held, lambda lock: lock.__aenter__())))
-    async with run.row("release together"):
+    async with run.deleting_row("release together"):
         await asyncio.gather(*(lock.__aexit__(None, None, None) for lock in held))
     verify(0, await count(run.client.state.list(SYSTEM, f"lock/{run.tag}")))
 
@@ -181,7 +181,7 @@ async def instances(run: Run) -> None:
         await run.probe(f"{template}: status", partial(_dead_letters, run), 0)
         async with run.row(f"{template}: list"):
             verify(run.size, len(await client.instances(SYSTEM, parent=template)))
-        async with run.row(f"{template}: delete"):
+        async with run.deleting_row(f"{template}: delete"):
             await delete(run, template, names)
 
 
@@ -198,7 +198,8 @@ async def delayed_calls(run: Run) -> None:
     schedule = partial(client.schedule, SYSTEM, action="scan", parent="parcel", cron="0 3 29 2 *")
     await run.each("schedule", names, schedule)
     ids = [each.id for each in await client.kept_calls(limit=run.size)]
-    verify([[True]] * run.size, await run.each("drop a schedule", ids, client.drop_calls))
+    async with run.deleting_row("drop a schedule"):
+        verify([[True]] * run.size, await in_lanes(ids, client.drop_calls))
 
 
 async def jobs(run: Run) -> None:
@@ -225,7 +226,8 @@ async def jobs(run: Run) -> None:
         verify(set(names), set(await in_lanes(waiting, lambda job: job.result())))
     ids = await run.each("fail", names, fail)
     await run.probe("status beside dead letters", partial(_dead_letters, run), run.size)
-    verify([[True]] * run.size, await run.each("drop a dead letter", ids, client.drop_calls))
+    async with run.deleting_row("drop a dead letter"):
+        verify([[True]] * run.size, await in_lanes(ids, client.drop_calls))
 
 
 async def messages(run: Run) -> None:

@@ -13,6 +13,11 @@ from crdtmesh.replication.state.entries.offloaded_rows import OffloadedRow
 from crdtmesh.replication.state.entries.operation_sizes import size_of
 from crdtmesh.replication.update import Part, Update
 
+# A thread works on a copy, and the copy of a JSON document has to build its own tree. So a batch stays on the loop if
+# the document has far more parts, or filling it in batches would take quadratic time. This many take about 40 ms.
+_JSON_OPERATIONS_MAX: Final = 512
+_JSON_PARTS_PER_OPERATION: Final = 16
+
 
 class OffloadPolicy:
     """Inspects updates before they are applied. `offloaded_updates` does the work in the thread."""
@@ -27,10 +32,14 @@ class OffloadPolicy:
         if not options.offload_bytes_min:
             return False
         for key, operations in parts:
-            if len(operations) > OFFLOAD_OPERATIONS_MIN or options.is_large(size_of(operations)):
-                return True
             is_json = key.type_name == JSON_DOCUMENT.name
             entry = self._systems.entry(key) if is_json or any(map(empties, operations)) else None
+            part_count = JSON_DOCUMENT.count_parts(entry.store) if is_json and entry is not None else 0
+            operations_max = max(
+                OFFLOAD_OPERATIONS_MIN, min(part_count // _JSON_PARTS_PER_OPERATION, _JSON_OPERATIONS_MAX)
+            )
+            if len(operations) > operations_max or options.is_large(size_of(operations)):
+                return True
             if entry is None or not options.is_large(length_of(entry)):
                 continue
             if not is_json or any(JSON_DOCUMENT.takes_long(entry.store, each) for each in operations):

@@ -143,6 +143,17 @@ def test_small_operation_is_offloaded_if_it_removes_much() -> None:
     assert not takes_long(STOCK, "reset")
 
 
+@pytest.mark.parametrize(
+    ("part_count", "batch_size", "is_offloaded"), [(200, 100, True), (2_000, 100, False), (10_000, 600, True)]
+)
+def test_batch_is_not_offloaded_if_its_document_is_far_larger(part_count, batch_size, is_offloaded):
+    mesh = Mesh("a", options=APART)
+    mesh.update("a", DOCUMENT, Operation("set", (["old"], {str(number): number for number in range(part_count)})))
+    mesh.update("a", DOCUMENT, Operation("set", (["by"], "me")))
+    batch = [Operation("set", ([str(number)], number)) for number in range(batch_size)]
+    assert is_offloaded == mesh["a"].replica.should_offload([(DOCUMENT, batch)])
+
+
 def test_large_update_without_effect_is_not_repeated_on_the_loop(monkeypatch: pytest.MonkeyPatch) -> None:
     mesh, first = Mesh("a"), EntryKey("shop", "first", "FWWRegister")
     mesh.update("a", first, Operation("set", ("mine",)))
