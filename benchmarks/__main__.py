@@ -27,7 +27,6 @@ BENCHMARKS: Final = (
     "footprint",
     "ageing",
     "spawn_http",
-    "convergence",
     "stores",
     "scale",
     "volume",

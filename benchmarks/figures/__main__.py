@@ -1,4 +1,4 @@
-"""Measures the headline benchmarks, and writes the figures into docs/measurements.md and the README.
+"""Measures the published benchmarks, and writes the figures into docs/measurements.md and the README.
 
 Each result is saved at once. A step that was already measured on the same code and machine is not run again, so an
 interrupted run resumes. The exit status is 1 if a step failed or lacked a peer; the pages then have the other figures.
@@ -79,37 +79,32 @@ def _quick_copy() -> Path:
 
 
 class Due(NamedTuple):
-    """A step that has to run, with its kind of cores, the number of the run, and the versions of its peers."""
+    """A step that has to run, with its kind of cores and the versions of its peers."""
 
     step: Step
     cores: str
-    number: int
     versions: dict[str, str]
 
 
 def _due(given: argparse.Namespace, path: Path, commit: str, machine: str) -> tuple[list[Due], list[str]]:
-    """Returns the runs to do, and the reasons why other steps cannot run. Repeats and plain cores come last."""
+    """Returns the runs to do, and the reasons why other steps cannot run. Plain cores come last."""
     current = [run for run in results.load(path) if (run.commit, run.machine) == (commit, machine)]
-    done = {(run.step, run.cores, run.number) for run in current}
+    done = {(run.step, run.cores) for run in current}
     if given.steps or given.again or commit.endswith(results.MODIFIED):
         done.clear()
     problems: list[str] = []
     due: list[Due] = []
     for step in STEPS:
-        wanted = [
-            (cores, number)
-            for cores in ([given.cores] if given.cores else step.cores)
-            for number in range(1, 1 + (step.runs if cores == COMPILED else 1))
-            if (step.name, cores, number) not in done
-        ]
+        kinds = [given.cores] if given.cores else step.cores
+        wanted = [cores for cores in kinds if (step.name, cores) not in done]
         if wanted and (not given.steps or step.name in given.steps):
             try:
                 versions = {peer.name: peer.version() for peer in step.needs}
-                due += [Due(step, cores, number, versions) for cores, number in wanted]
+                due += [Due(step, cores, versions) for cores in wanted]
             except Missing as missing:
                 problems.append(f"{step.name}: {missing}")
                 progress(f"skipping {problems[-1]}")
-    return sorted(due, key=lambda each: (each.cores != COMPILED, each.number)), problems
+    return sorted(due, key=lambda each: each.cores != COMPILED), problems
 
 
 def _measure(given: argparse.Namespace, path: Path) -> list[str]:
@@ -122,7 +117,7 @@ def _measure(given: argparse.Namespace, path: Path) -> list[str]:
     WORK.mkdir(parents=True, exist_ok=True)
     began_s = time.monotonic()
     with LOG.open("a", encoding="utf-8") as log:
-        for position, (step, cores, number, versions) in enumerate(due, 1):
+        for position, (step, cores, versions) in enumerate(due, 1):
             step_began_s = time.monotonic()
             left_s = began_s + given.budget - step_began_s
             if left_s <= 0:
@@ -136,7 +131,7 @@ def _measure(given: argparse.Namespace, path: Path) -> list[str]:
                 progress(f"failed: {problems[-1]}")
                 continue
             took_s = round(time.monotonic() - step_began_s, 1)
-            results.store(path, results.Run(step.name, cores, commit, machine, versions, took_s, lines, number))
+            results.store(path, results.Run(step.name, cores, commit, machine, versions, took_s, lines))
     if not given.steps or BESIDE_PEKKO in given.steps:
         problems += _compare_with_pekko(given, began_s + given.budget - time.monotonic())
     progress(f"measured in {_clock(time.monotonic() - began_s)}")

@@ -6,14 +6,12 @@ A block lies between the lines `<!-- figures: NAME -->` and `<!-- end -->`.
 from __future__ import annotations
 
 import re
-import statistics
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from functools import partial
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from benchmarks import actor_calls, key_value, shared_state
+from benchmarks import actor_calls, shared_state
 from benchmarks.beside_pekko.rounds import Round
 from benchmarks.beside_pekko.settings import OURS
 from benchmarks.figures import pekko_table
@@ -97,30 +95,13 @@ TABLES: Final = {
         },
     ),
 }
-# Chosen by what users compare, and not by who is ahead. Each row shows the peer or client with the best figure.
-HEADLINES: Final = (
-    ("Latency of a lone call that changes a CRDT map of 10,000 products", "own_node_synced_call", LATENCY),
-    ("The same without a sync before the reply", "own_node_unsynced_call", LATENCY),
-    ("Such calls with 64 in flight, and with a sync", "shared_map_calls", RATE),
-    ("Increments with 64 in flight", "increments", RATE),
-    ("Increments in batches of 64", "batch_increments", RATE),
-    ("Jobs with 64 in flight", "dramatiq_jobs", RATE),
-    ("Pause of single-writer actors after a partition", "writer_partition", PAUSE),
-    ("The same with `fast_failover`", "writer_partition_fast", PAUSE),
-    ("Their pause after a process freezes", "writer_silence", PAUSE),
-)
-# The README's rows: the main job, and one row each for actors and jobs.
+# The README's rows of the comparison with Pekko. A row for jobs follows them.
 _PEKKO_SUMMARY: Final = (
     ("Merging 10,000 counters after a partition", pekko_table.MERGE, " s"),
-    ("Until a write is visible on both other nodes", pekko_table.VISIBLE, " ms"),
     ("Durable increments, 64 in flight", pekko_table.DURABLE_RATE, "/s"),
-    ("A lone durable increment", pekko_table.DURABLE_LATENCY, " ms"),
-    ("Increments without durability, 64 in flight", pekko_table.VOLATILE_RATE, "/s"),
 )
-_SUMMARY: Final = (
-    ("Actor calls that change a map of 10,000 products, 64 in flight", "shared_map_calls", RATE),
-    ("Jobs on one node, 64 in flight", "dramatiq_jobs", RATE),
-)
+# The comparison with Pekko publishes the figures of these operations, so their other cells have only a ratio.
+_RATIO_ONLY: Final = ("increments", "single_increment")
 _SIZING_ROWS: Final = {
     "memory": "Resident memory, MB",
     "disk": "Disk, MB",
@@ -140,9 +121,6 @@ _SIZING_COLUMNS: Final = {
     "A million orders": ("large_volume", "orders"),
     "Redis, a million": ("large_volume", "redis_orders"),
 }
-# Cases and peers that do unlike work. They are in the tables, but are no headline.
-_UNLIKE: Final = {("increments", key_value.PIPELINED)}
-_HEADLINE_KEYS: Final = "50,000 keys"
 
 _LEVEL_FACTOR_MAX: Final = 1.1
 """Figures that differ by at most this factor are called level, because runs of the same code differ by more."""
@@ -167,8 +145,7 @@ def write(root: Path, runs: Sequence[Run], rounds: Sequence[Round]) -> list[Path
 
 def rendered(text: str, runs: Sequence[Run], rounds: Sequence[Round] = ()) -> str:
     """Returns the text of a page with its blocks filled in. `rounds` are those of the comparison with Pekko."""
-    summary = [*_pekko_summary(rounds), *_summary(runs)]
-    headlines = _table(("Measurement", "crdtmesh", "Best peer", "crdtmesh is", "Runs"), _headlines(runs))
+    summary = [*_pekko_summary(rounds), _jobs_summary(runs)]
     blocks = {
         "setup": _setup(runs),
         **{name: _comparisons(runs, table) for name, table in TABLES.items()},
@@ -176,7 +153,6 @@ def rendered(text: str, runs: Sequence[Run], rounds: Sequence[Round] = ()) -> st
         "large_states": _table(
             ("State", "Calls per second, 64 in flight", "Median latency, ms, one in flight"), _large_states(runs)
         ),
-        "headlines": headlines,
         "summary": _table(("Measurement", "crdtmesh", "Best peer", "crdtmesh is"), summary),
         "pekko": f"{_table(pekko_table.heads(rounds), pekko_table.lines(rounds))}\n\n{pekko_table.notes(rounds)}",
         "sizing": _table(("", *_SIZING_COLUMNS), _sizing(runs)),
@@ -201,16 +177,7 @@ def _setup(runs: Sequence[Run]) -> str:
 
 
 def _lines(runs: Sequence[Run], case: str, cores: str = COMPILED) -> list[Fields]:
-    """Returns the lines of a case in the first run of its step."""
-    first = [run for run in runs if run.cores == cores and run.number == 1]
-    return [line for run in first for line in run.lines if line["case"] == case]
-
-
-def _lines_by_run(runs: Sequence[Run], case: str, cores: str = COMPILED) -> list[list[Fields]]:
-    """Returns the lines of a case for each run on the code of its first run."""
-    having = [run for run in runs if run.cores == cores and any(line["case"] == case for line in run.lines)]
-    commit = next((run.commit for run in having if run.number == 1), "")
-    return [[line for line in run.lines if line["case"] == case] for run in having if run.commit == commit]
+    return [line for run in runs if run.cores == cores for line in run.lines if line["case"] == case]
 
 
 def _peer(line: Fields) -> str:
@@ -231,6 +198,8 @@ def _ratio(line: Fields, measure: Measure) -> str:
 def _cell(line: Fields, measure: Measure) -> str:
     """Formats both figures and their ratio. The cell is empty if the measure does not apply to the peer."""
     ours, theirs = line.get(measure.subject_field), line.get(measure.base_field)
+    if ours and theirs and line["case"] in _RATIO_ONLY:
+        return _ratio(line, measure)
     if ours and theirs:
         return f"{number(ours)} vs {number(theirs)} ({_ratio(line, measure)})"
     return number(ours) if ours and line["base"] is None else ""
@@ -250,7 +219,6 @@ def _comparisons(runs: Sequence[Run], table: Table) -> str:
 def _singles(runs: Sequence[Run]) -> Iterator[Sequence[str]]:
     """Yields the table rows of the figures that are not compared with another system."""
     for title, case, field, unit in (
-        ("Median time until a write on one of three nodes is visible on the others", "three", "p50_ms", " ms"),
         ("Keys that a restarting node loads", "restart", "subject_rate", "/s"),
         ("Keys that an empty node fetches from a peer, including its start", "join", "subject_rate", "/s"),
     ):
@@ -266,53 +234,22 @@ def _large_states(runs: Sequence[Run]) -> Iterator[Sequence[str]]:
         yield title, *(_cell(lines[in_flight], measure) if lines else ABSENT for in_flight, measure in columns)
 
 
-def _best_peers(runs: Sequence[Run], case: str, measure: Measure, cores: str = COMPILED) -> list[Fields]:
-    """Returns for each run of a case the line of the peer with the best figure."""
-    by_run = _lines_by_run(runs, case, cores)
-    alike = [[line for line in lines if (case, line["base"]) not in _UNLIKE] for lines in by_run]
-    return [min(lines, key=partial(_advantage, measure=measure)) for lines in alike]
-
-
-def _peers(lines: Iterable[Fields]) -> str:
-    return " or ".join(sorted({_peer(line) for line in lines}))
-
-
-def _headlines(runs: Sequence[Run]) -> Iterator[Sequence[str]]:
-    for title, case, measure in HEADLINES:
-        best = _best_peers(runs, case, measure)
-        if not best:
-            yield title, ABSENT, "", "", ""
-            continue
-        ours = _span([line[measure.subject_field] for line in best]) + measure.unit
-        theirs = _span([line[measure.base_field] for line in best]) + measure.unit
-        verdict = _verdict([_advantage(line, measure) for line in best])
-        yield title, ours, f"{_peers(best)}: {theirs}", verdict, str(len(best))
-    repeated = [run for run in runs if run.step != "memory"]  # that step runs once, and goes on to more keys
-    memory = [line for lines in _lines_by_run(repeated, "node_memory_bytes") for line in lines]
-    sizes_mb = [line["subject_rate"] / 1e6 for line in memory if line["subject"] == _HEADLINE_KEYS]
-    size = f"{_span(sizes_mb)} MB" if sizes_mb else ABSENT
-    yield f"A node's resident memory with {_HEADLINE_KEYS}", size, "", "", str(len(sizes_mb) or "")
-
-
 def _pekko_summary(rounds: Sequence[Round]) -> Iterator[Sequence[str]]:
     """Yields the README's rows of replication, for which both systems have a result."""
     for title, figure, unit in _PEKKO_SUMMARY:
         ours, theirs = pekko_table.median(rounds, figure, OURS), pekko_table.best_of_pekko(rounds, figure)
         if ours and theirs:
-            verdict = _verdict([pekko_table.advantage(figure, ours, theirs)])
+            verdict = _verdict(pekko_table.advantage(figure, ours, theirs))
             yield title, number(ours.value) + unit, f"Pekko: {number(theirs.value)}{unit}", verdict
 
 
-def _summary(runs: Sequence[Run]) -> Iterator[Sequence[str]]:
-    """Yields the README's other rows, each from the median run with plain cores."""
-    for title, case, measure in _SUMMARY:
-        ranked = sorted(_best_peers(runs, case, measure, PLAIN), key=partial(_advantage, measure=measure))
-        if not ranked:
-            yield title, ABSENT, "", ""
-            continue
-        median = ranked[(len(ranked) - 1) // 2]
-        ours, theirs = (number(median[field]) + measure.unit for field in (measure.subject_field, measure.base_field))
-        yield title, ours, f"{_peer(median)}: {theirs}", _verdict([_advantage(line, measure) for line in ranked])
+def _jobs_summary(runs: Sequence[Run]) -> Sequence[str]:
+    """Returns the README's row of jobs, with plain cores."""
+    title = "Jobs on one node, 64 in flight"
+    for line in _lines(runs, "dramatiq_jobs", PLAIN):
+        ours, theirs = (number(line[field]) + RATE.unit for field in (RATE.subject_field, RATE.base_field))
+        return title, ours, f"{_peer(line)}: {theirs}", _verdict(_advantage(line, RATE))
+    return title, ABSENT, "", ""
 
 
 def _sizing(runs: Sequence[Run]) -> Iterator[Sequence[str]]:
@@ -326,27 +263,12 @@ def _readings(runs: Sequence[Run], step: str, case: str) -> dict[str, float]:
     return {line["subject"]: line["subject_rate"] for line in lines}
 
 
-def _span(figures: Sequence[float], text_of: Callable[[float], str] = number) -> str:
-    """Formats the range of several runs."""
-    low, high = text_of(min(figures)), text_of(max(figures))
-    return low if low == high else f"{low} to {high}"
-
-
-def _standing(advantages: Sequence[float]) -> str:
-    """Says "ahead" or "behind" if every run agrees on that and the median lead exceeds a tenth, or else "level"."""
-    median = statistics.median(advantages)
-    if min(advantages) > 1 and round(median, 2) > _LEVEL_FACTOR_MAX:
-        return "ahead"
-    if max(advantages) < 1 and round(1 / median, 2) > _LEVEL_FACTOR_MAX:
-        return "behind"
-    return "level"
-
-
-def _verdict(advantages: Sequence[float]) -> str:
+def _verdict(advantage: float) -> str:
     """Says who is ahead, and by how much."""
-    standing = _standing(advantages)
-    factors = [max(advantage, 1 / advantage) for advantage in advantages]
-    return standing if standing == "level" else f"{standing} by a factor of {_span(factors, '{:.1f}'.format)}"
+    factor = max(advantage, 1 / advantage)
+    if round(factor, 2) <= _LEVEL_FACTOR_MAX:
+        return "level"
+    return f"{'ahead' if advantage > 1 else 'behind'} by a factor of {factor:.1f}"
 
 
 def _memory(runs: Sequence[Run]) -> str:

@@ -24,12 +24,7 @@ class Figure(NamedTuple):
 
 
 MERGE: Final = Figure("Merging 10,000 counters, s", "merge_few", "time_s")
-VISIBLE: Final = Figure("Until a write is visible on both other nodes, median, ms", "visible", "median_ms")
 DURABLE_RATE: Final = Figure("Durable increments per second, 64 in flight", "durable_64", "per_s", is_more_better=True)
-DURABLE_LATENCY: Final = Figure("A lone durable increment, ms", "durable_1", "median_ms")
-VOLATILE_RATE: Final = Figure(
-    "Increments per second without durability, 64 in flight", "volatile_64", "per_s", is_more_better=True
-)
 FIGURES: Final = (
     MERGE,
     Figure("Its CPU time, s", "merge_few", "cpu_s"),
@@ -37,11 +32,11 @@ FIGURES: Final = (
     Figure("Merging 100,000 counters, s", "merge_many", "time_s"),
     Figure("Its CPU time, s", "merge_many", "cpu_s"),
     Figure("Its traffic, MB", "merge_many", "sent_mb"),
-    VISIBLE,
+    Figure("Until a write is visible on both other nodes, median, ms", "visible", "median_ms"),
     Figure("The same, p95, ms", "visible", "p95_ms"),
     DURABLE_RATE,
-    DURABLE_LATENCY,
-    VOLATILE_RATE,
+    Figure("A lone durable increment, ms", "durable_1", "median_ms"),
+    Figure("Increments per second without durability, 64 in flight", "volatile_64", "per_s", is_more_better=True),
     Figure("A lone increment without durability, ms", "volatile_1", "median_ms"),
     Figure("One addition to a set of 10,000 elements, ms", "set_addition", "median_ms"),
     Figure("A join with 100,000 counters, s", "join", "time_s"),

@@ -1,4 +1,4 @@
-"""The benchmarks that `make figures` runs, in order. Together they take about an hour on two cores."""
+"""The benchmarks that `make figures` runs, in order. Together they take about half an hour on two cores."""
 
 from __future__ import annotations
 
@@ -9,9 +9,6 @@ from benchmarks import actor_calls, key_value, peers, shared_state, volume
 
 COMPILED: Final = "compiled"
 PLAIN: Final = "plain"
-
-HEADLINE_RUNS: Final = 3
-"""How often the steps of the headlines run, because rounds on the same processes hide most of the variation."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,7 +25,6 @@ class Step:
         seconds: the length of a sample.
         keys: the number of keys, for the benchmarks `scale` and `volume`.
         is_offline: whether the step runs without a network (`benchmarks.offline`).
-        runs: how many separate runs it has with compiled cores.
     """
 
     name: str
@@ -40,7 +36,6 @@ class Step:
     seconds: float = 1.5
     keys: int = 200_000
     is_offline: bool = False
-    runs: int = 1
 
     def arguments(self, *, is_quick: bool) -> list[str]:
         """Returns the arguments of `python -m benchmarks`. A quick run only shows that the step works."""
@@ -66,29 +61,24 @@ def _partition(case: str) -> Step:
     return Step(case, "failover", (case,), (*peers.ETCD, *peers.OFFLINE), is_offline=True)
 
 
-def _headline(step: Step) -> Step:
-    return replace(step, runs=HEADLINE_RUNS)
-
-
-def _in_readme(step: Step) -> Step:
+def _with_plain_cores(step: Step) -> Step:
     return replace(step, cores=(COMPILED, PLAIN))
 
 
 # The most important come first, because a run with a budget may not reach the last steps.
 STEPS: Final = (
-    _headline(_actor_calls("own_node", actor_calls.OWN_NODE)),
-    _in_readme(_headline(_actor_calls("shared_actors", "three_nodes"))),
+    _actor_calls("own_node", actor_calls.OWN_NODE),
+    _with_plain_cores(_actor_calls("shared_actors", "three_nodes")),
     _actor_calls("actors", actor_calls.OURS),
-    _headline(_key_value("increments")),
-    _headline(_key_value("batch_increments")),
+    _key_value("increments"),
+    _key_value("batch_increments"),
     _key_value("reads"),
     _key_value("compare_and_set"),
-    _in_readme(_headline(Step("jobs", "other_systems", ("dramatiq_jobs",), peers.DRAMATIQ))),
+    _with_plain_cores(Step("jobs", "other_systems", ("dramatiq_jobs",), peers.DRAMATIQ)),
     _failover("writer_crash", peers.ETCD),
-    _headline(_partition("writer_partition_fast")),
-    _headline(_partition("writer_partition")),
-    _headline(_failover("writer_silence", peers.ETCD)),
-    _headline(Step("small_memory", "scale", ("node_memory_bytes",), keys=50_000)),
+    _partition("writer_partition_fast"),
+    _partition("writer_partition"),
+    _failover("writer_silence", peers.ETCD),
     Step("memory", "scale", ("node_memory_bytes",), keys=500_000),
     Step("large_states", "shared_state", shared_state.CASES, pairs=5, seconds=2.0),
     _failover("job_crash"),
@@ -98,7 +88,6 @@ STEPS: Final = (
     _key_value("locks"),
     _key_value("single_increment"),
     _key_value("majority_increments"),
-    Step("convergence", "convergence", ("three",), seconds=0.6),
     Step("scale", "scale", ("restart", "join"), pairs=1, seconds=0.6),
     Step("volume", "volume", volume.CASES, (*peers.REDIS, *peers.ETCD), keys=100_000),
     Step("large_volume", "volume", ("orders", "redis_orders"), peers.REDIS, keys=1_000_000),

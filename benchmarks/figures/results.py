@@ -34,7 +34,6 @@ class Run:
         machine: describes the hardware and the interpreter.
         versions: the version of each peer.
         lines: the JSON lines that the benchmark printed. See `measures.Line`.
-        number: which of the step's separate runs it is, from 1.
     """
 
     step: str
@@ -44,7 +43,6 @@ class Run:
     versions: dict[str, str]
     took_s: float
     lines: list[Fields]
-    number: int = 1
 
 
 def load(path: Path) -> list[Run]:
@@ -54,8 +52,8 @@ def load(path: Path) -> list[Run]:
 
 
 def store(path: Path, run: Run) -> None:
-    """Adds a run to the file atomically, in place of an earlier run of the same step, cores and number."""
-    runs = {(each.step, each.cores, each.number): each for each in (*load(path), run)}
+    """Adds a run to the file atomically, in place of an earlier run of the same step and cores."""
+    runs = {(each.step, each.cores): each for each in (*load(path), run)}
     draft = path.with_suffix(".draft")
     draft.write_text("".join(f"{json.dumps(asdict(each))}\n" for each in runs.values()), encoding="utf-8")
     draft.replace(path)

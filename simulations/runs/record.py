@@ -1,4 +1,4 @@
-"""The cumulative record of all fresh seeds that ran for a release, and its summaries for the README and the shell.
+"""The cumulative record of all fresh seeds that ran for a release, and its summaries.
 
 A range stays in the record whether it passed, failed or was abandoned. A bound on the failure rate is claimed only for
 the first range of each plan size whose length was fixed in advance. Stopping at a convenient time, or drawing ranges
@@ -7,7 +7,6 @@ until one passes, would make any code look good.
 
 import json
 import math
-import re
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass, field, replace
@@ -21,8 +20,6 @@ from simulations.runs.report import Report
 from simulations.runs.results import Origin
 
 RECORD: Final = Path("tests", "simulation", "record.json")
-README_LINK: Final = "(simulations/README.md#long-ranges)"
-"""The link that identifies the record's line in the README."""
 CONFIDENCE: Final = 0.95
 APPLICATIONS: Final = "applications"
 """The `size` of a range of generated applications (`tests/applications`). Their seeds are not the simulator's."""
@@ -38,7 +35,7 @@ class RecordedRange:
         planned: the length that was fixed in advance; 0 if none was.
         failures: for each seed that failed, how it was fixed; empty while it is open.
         of_checker: the failed seeds whose fault was in a checker or the simulator, and not in the product.
-        symptoms: for open failures, what goes wrong, as the README says it.
+        symptoms: for open failures, what goes wrong.
         is_compiled: compiled cores ran, whose calls of each other bypass most markers.
     """
 
@@ -85,13 +82,8 @@ def read_record(root: Path) -> list[RecordedRange]:
 
 
 def write_record(root: Path, record: Record) -> None:
-    """Writes the JSON and the README's sentence."""
+    """Writes the record as JSON."""
     (root / RECORD).write_text(json.dumps([asdict(each) for each in record], indent=1) + "\n", encoding="utf-8")
-    readme = root / "README.md"
-    line = re.compile(rf"^.*{re.escape(README_LINK)}.*$", re.MULTILINE)
-    readme.write_text(
-        line.sub(lambda _: readme_sentence(record), readme.read_text(encoding="utf-8"), count=1), encoding="utf-8"
-    )
 
 
 def require_fresh(record: Record, seeds: range, found: Origin, *, of_applications: bool = False) -> None:
@@ -149,8 +141,8 @@ def rate_bound(seeds: int, failures: int) -> float:
     return high
 
 
-def readme_sentence(record: Record) -> str:
-    """Returns the README's summary of all ranges: what ran, how many runs failed and why, and each open failure."""
+def as_sentence(record: Record) -> str:
+    """Returns a summary of all ranges: what ran, how many runs failed and why, and each open failure."""
     runs, applications = (sum(each.seeds for each in ranges) for ranges in _by_kind(record))
     of_product, of_checker = _failure_counts(record)
     found = f"{counted(of_product, 'failure') if of_product else 'no failure'} of the product"
@@ -160,8 +152,7 @@ def readme_sentence(record: Record) -> str:
         found += f". Still open: {'; '.join(symptoms)}"
     elif of_product or of_checker:
         found += ". None is open"
-    link = f"[simulated runs with injected faults]{README_LINK}"
-    return f"For this release, {runs:,} {link} and {applications:,} generated applications found {found}."
+    return f"For this release, {runs:,} simulated runs and {applications:,} generated applications found {found}."
 
 
 def _failure_counts(record: Record) -> tuple[int, int]:

@@ -15,8 +15,8 @@ from simulations.runs.ranges import RangeOptions, run_range
 from simulations.runs.record import (
     RecordedRange,
     as_markdown,
+    as_sentence,
     read_record,
-    readme_sentence,
     require_fresh,
     with_range,
     write_record,
@@ -58,7 +58,7 @@ def record_command(  # noqa: PLR0913 - one parameter for each option of the comm
     merged: tuple[Path, ...],
     traces: Path,
 ) -> None:
-    """Runs a range, in pieces if need be, and adds it to tests/simulation/record.json and the README.
+    """Runs a range, in pieces if need be, and adds it to tests/simulation/record.json.
 
     The command `summary` prints the totals of all ranges.
 
@@ -73,7 +73,7 @@ def record_command(  # noqa: PLR0913 - one parameter for each option of the comm
         raise click.UsageError(str(error)) from None
     record = with_range(read_record(ROOT), seeds[0], found, report, planned=0 if trial else len(seeds))
     write_record(ROOT, record)
-    click.echo(readme_sentence(record))
+    click.echo(as_sentence(record))
     if report.seeds < len(seeds):
         click.echo(f"{report.seeds} of {len(seeds)} seeds are done", err=True)
         sys.exit(EXIT_INCOMPLETE)
@@ -97,7 +97,7 @@ def fixed_command(seed: int, how: str, *, is_of_checker: bool) -> None:
 @click.argument("seed", type=int)
 @click.argument("symptom")
 def open_command(seed: int, symptom: str) -> None:
-    """Describes the open failure of a SEED. The README quotes the SYMPTOM."""
+    """Describes the open failure of a SEED. The summary quotes the SYMPTOM."""
     with _editing_failure(seed) as failed:
         failed.symptoms[str(seed)] = symptom
 
@@ -116,7 +116,7 @@ def _editing_failure(seed: int) -> Iterator[RecordedRange]:
         raise click.UsageError(f"the record has no failure of seed {seed}")
     yield failed
     write_record(ROOT, record)
-    click.echo(readme_sentence(record))
+    click.echo(as_sentence(record))
 
 
 def _require_recordable(seeds: range, found: Origin) -> None:

@@ -20,7 +20,8 @@ from crdtmesh.wire.gen.spawn.actors.protocol_pb2 import InvocationRequest
 ROOT = Path(__file__).parents[2]
 DOCS = ROOT / "docs"
 PAGES = [*sorted(DOCS.rglob("*.md")), *sorted(ROOT.glob("*.md")), *sorted((ROOT / "sdks").glob("*.md"))]
-PAGES += [ROOT / "simulations" / "README.md", *sorted((ROOT / "tests").glob("*/README.md"))]
+PAGES += [ROOT / "simulations" / "README.md", ROOT / "benchmarks" / "README.md"]
+PAGES += sorted((ROOT / "tests").glob("*/README.md"))
 ROW = re.compile(r"^\| `(?P<name>\w+)` \| (?P<second>[^|]+) \|", re.MULTILINE)
 DERIVED = {"name", "data_dir", "socket", "http_socket", "advertise", "api_bind", "identity_dir"}
 DERIVED |= {"authority", "certificate", "certificate_key", "gossip_keys", "gossip_label"}

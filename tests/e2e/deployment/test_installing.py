@@ -83,19 +83,19 @@ async def test_a_new_project_passes_its_test_and_runs_its_actor(installed: Path,
         await node.stop()
 
 
-async def test_simulated_test_of_the_readme_tells_its_story(installed: Path, tmp_path: Path) -> None:
-    readme = (ROOT / "README.md").read_text()
-    for name, text in re.findall(r"Save this as `(\w+\.py)`:\n\n```python\n(.*?)```", readme, re.DOTALL):
+async def test_simulated_test_of_the_guide_tells_its_story(installed: Path, tmp_path: Path) -> None:
+    guide = (ROOT / "docs/guides/testing.md").read_text()
+    for name, text in re.findall(r"Save this as `(\w+\.py)`:\n\n```python\n(.*?)```", guide, re.DOTALL):
         (tmp_path / name).write_text(text)
     variables = {**os.environ, "PYTHONPATH": str(installed)}
-    command = [sys.executable, "-m", "pytest", "test_home.py"]
+    command = [sys.executable, "-m", "pytest", "test_billing.py"]
 
     done = await asyncio.to_thread(subprocess.run, command, cwd=tmp_path, env=variables, capture_output=True, text=True)
 
     assert 1 == done.returncode
     assert "Counterexample: seed" in done.stdout
     assert "(outcome unknown)" in done.stdout
-    assert "car.book('Ben') raises Refused (outcome not_applied): Ann has the car" in done.stdout
+    assert "attempt 2 begins" in done.stdout
 
 
 def start_of_unit(project: Path) -> tuple[list[str], dict[str, str]]:

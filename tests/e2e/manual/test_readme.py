@@ -43,7 +43,7 @@ async def _check(machine: Machine, line: str) -> None:
 async def test_two_nodes_of_one_machine_print_what_the_readme_says(tmp_path: Path) -> None:
     require_multicast()
     here = Machine.make(tmp_path / "kitchen", cluster=tmp_path.name)
-    python, _ = _blocks("python")
+    (python,) = _blocks("python")
     (here.folder / "home.py").write_text(python)
     first, laptop, add_milk, get_there, add_tea, refused, add_jam, booked, merged, taken, *_ = _commands("")
     logs = [here.folder / "log"]
@@ -79,7 +79,7 @@ async def machines(tmp_path: Path) -> AsyncIterator[list[Machine]]:
     """Two machines with `home.py` and a running node each; the second one was invited."""
     require_multicast()
     print(f"logs in {tmp_path}")
-    python, _ = _blocks("python")
+    (python,) = _blocks("python")
     *_, first_up, second_up = (line.replace("0.0.0.0", "127.0.0.1") for line in _commands("up"))
     here, there = (Machine.make(tmp_path / name, cluster=tmp_path.name) for name in ("kitchen", "hall"))
     running = []
@@ -142,7 +142,7 @@ async def test_two_machine_example_runs_as_written(machines: list[Machine]) -> N
 
 
 def test_the_users_code_is_at_most_twenty_lines() -> None:
-    python, _ = _blocks("python")
+    (python,) = _blocks("python")
 
     assert 20 >= len(python.splitlines())
 

@@ -8,7 +8,6 @@ import pytest
 from benchmarks.figures import __main__ as figures
 from benchmarks.figures import pages, results
 from benchmarks.figures.plan import STEPS, Step
-from benchmarks.key_value import PIPELINED
 from benchmarks.peers import Missing, Peer
 from benchmarks.processes import ROOT
 from tests.unit.benchmarks.figures_helpers import RUN
@@ -38,45 +37,18 @@ def run_of(case, *lines, cores="compiled"):
 @pytest.mark.parametrize(
     ("rate", "verdict"), [(24600, "behind by a factor of 2.0"), (12000, "level"), (4100, "ahead by a factor of 3.0")]
 )
-def test_headline_shows_the_best_peer_and_says_who_is_ahead(rate, verdict):
-    run = run_of("increments", {"base": "slow", "base_rate": 100}, {"base": "fast", "base_rate": rate})
+def test_summary_shows_the_run_with_plain_cores_and_says_who_is_ahead(rate, verdict):
+    runs = [
+        run_of("dramatiq_jobs", {"subject_rate": 2200}),
+        run_of("dramatiq_jobs", {"base_rate": rate}, cores="plain"),
+    ]
 
-    assert f"| 12,300/s | fast: {rate:,}/s | {verdict} |" in block("headlines", [run])
-
-
-@pytest.mark.parametrize(
-    ("rates", "cells"),
-    [
-        ((4100, 6150, 5000), "4,100 to 6,150/s | ahead by a factor of 2.0 to 3.0 | 3 |"),
-        ((4100, 24600, 4100), "4,100 to 24,600/s | level | 3 |"),
-        ((12700, 14800, 13500), "12,700 to 14,800/s | level | 3 |"),
-        ((12700, 14800, 14000), "12,700 to 14,800/s | behind by a factor of 1.0 to 1.2 | 3 |"),
-    ],
-)
-def test_headline_gives_the_range_of_its_runs_and_is_level_if_they_disagree(rates, cells):
-    runs = [run_of("increments", {"base_rate": rate}) for rate in rates]
-    runs = [dataclasses.replace(run, number=number) for number, run in enumerate(runs, 1)]
-
-    assert cells in block("headlines", runs)
+    assert f"| 12,300/s | Dramatiq: {rate:,}/s | {verdict} |" in block("summary", runs)
+    assert "64 in flight | not measured |" in block("summary", runs[:1])
 
 
-def test_headline_does_not_compare_concurrent_requests_with_a_batch():
-    run = run_of("increments", {"base": "single", "base_rate": 100}, {"base": PIPELINED, "base_rate": 9000})
-
-    assert "| 12,300/s | single: 100/s |" in block("headlines", [run])
-    assert f"| {PIPELINED} | 12,300 vs 9,000" in block("throughput", [run])
-
-
-def test_headline_ignores_repeats_of_other_code():
-    outdated = dataclasses.replace(run_of("increments", {"base_rate": 99}), commit="old", number=2)
-
-    assert "2,000/s | ahead by a factor of 6.2 | 1 |" in block("headlines", [run_of("increments", {}), outdated])
-
-
-def test_headlines_end_with_the_memory():
-    memory = run_of("node_memory_bytes", {"subject": "50,000 keys", "subject_rate": 1.8e8})
-
-    assert "| A node's resident memory with 50,000 keys | 180 MB |" in block("headlines", [memory])
+def test_operation_that_is_published_beside_pekko_shows_only_its_ratios():
+    assert "| Increments | Dramatiq | ×6.15 | ×0.50 | ×4.00 |" in block("throughput", [run_of("increments", {})])
 
 
 def test_sizing_table_shows_a_million_orders_beside_redis():
@@ -85,15 +57,6 @@ def test_sizing_table_shows_a_million_orders_beside_redis():
     runs = [dataclasses.replace(run, step="large_volume")]
 
     assert "| Resident memory, MB |  |  |  |  | 1,200 | 600 |" in block("sizing", runs)
-
-
-def test_summary_shows_the_median_run_with_plain_cores():
-    runs = [run_of("dramatiq_jobs", {"base_rate": rate}, cores="plain") for rate in (4100, 6150, 5000)]
-    runs = [dataclasses.replace(run, number=number) for number, run in enumerate(runs, 1)]
-    runs.append(run_of("dramatiq_jobs", {"subject_rate": 2200}))
-
-    assert "| 12,300/s | Dramatiq: 5,000/s | ahead by a factor of 2.0 to 3.0 |" in block("summary", runs)
-    assert "64 in flight | not measured |" in block("summary", runs)
 
 
 def test_large_state_is_shown_as_a_multiple_of_the_small_one():
@@ -124,7 +87,6 @@ def test_rendering_replaces_only_the_blocks(page):
 def test_every_comparison_on_the_pages_has_a_step():
     cases = {case for table in pages.TABLES.values() for case in table.titles}
 
-    assert {case for _, case, _ in pages.HEADLINES} <= cases
     assert cases <= {case for step in STEPS for case in step.cases}
 
 
@@ -183,14 +145,3 @@ def test_second_run_measures_only_what_is_missing_or_named(checkout, monkeypatch
 
     assert ["first", "second", "second", "first", "first", "second"] == ran
     assert "at commit def" in (checkout / pages.PAGES[0]).read_text()
-
-
-def test_headline_step_runs_three_times_after_the_first_runs(checkout, monkeypatch):
-    ran = []
-    monkeypatch.setattr(figures, "STEPS", [Step("headline", "", (), runs=3), Step("other", "", ())])
-    monkeypatch.setattr(figures, "_run", lambda step, *_: ran.append(step.name) or RUN.lines)
-    monkeypatch.setattr(figures.subprocess, "call", lambda _: 0)
-
-    assert 0 == figures.main([])
-    assert ["headline", "other", "headline", "headline"] == ran
-    assert [1, 1, 2, 3] == [run.number for run in results.load(checkout / figures.RESULTS)]

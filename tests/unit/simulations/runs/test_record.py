@@ -1,4 +1,4 @@
-"""The cumulative record of fresh seeds, which the README quotes."""
+"""The cumulative record of fresh seeds."""
 
 from collections import Counter
 from dataclasses import replace
@@ -8,8 +8,8 @@ import pytest
 from click.testing import CliRunner, Result
 
 from simulations.runs import recording
-from simulations.runs.record import README_LINK, RECORD, as_markdown, rate_bound, read_record, readme_sentence
-from simulations.runs.results import ROOT, Origin, ResultFile
+from simulations.runs.record import RECORD, as_markdown, as_sentence, rate_bound, read_record
+from simulations.runs.results import Origin, ResultFile
 from simulations.runs.run import RunOptions, RunResult
 from tests.applications import recording as applications
 
@@ -33,7 +33,6 @@ def root(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
     (tmp_path / RECORD).parent.mkdir(parents=True)
     (tmp_path / RECORD).write_text("[]")
-    (tmp_path / "README.md").write_text(f"before\n[record]{README_LINK}\nafter\n")
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(recording, "ROOT", tmp_path)
     monkeypatch.setattr(recording, "origin", lambda options: ORIGIN)
@@ -58,8 +57,7 @@ def test_clean_range_hides_no_earlier_failure_and_gets_no_bound(root: Path) -> N
     assert 1 == record("1:4").exit_code
     assert 0 == record("5:10").exit_code
 
-    before, sentence, after = (root / "README.md").read_text().splitlines()
-    assert ("before", "after") == (before, after)
+    sentence = as_sentence(read_record(root))
     assert sentence.startswith("For this release, 10 ")
     assert sentence.endswith("found 1 failure of the product. Still open: a failure that is not diagnosed (seed 3).")
     assert "| runs of the simulator | 10 |" in CliRunner().invoke(recording.summary_command).output
@@ -71,17 +69,17 @@ def test_clean_range_hides_no_earlier_failure_and_gets_no_bound(root: Path) -> N
 def test_fixed_failure_is_still_counted(root: Path) -> None:
     record("1:4")
     assert 0 == CliRunner().invoke(recording.open_command, ["3", "a write is lost"]).exit_code
-    assert "Still open: a write is lost (seed 3)." in (root / "README.md").read_text()
+    assert "Still open: a write is lost (seed 3)." in as_sentence(read_record(root))
     assert 2 == CliRunner().invoke(recording.fixed_command, ["2", "a cause"]).exit_code
     assert 0 == CliRunner().invoke(recording.fixed_command, ["3", "a cause"]).exit_code
     assert "open failures | none |" in as_markdown(read_record(root))
-    assert "found 1 failure of the product. None is open." in (root / "README.md").read_text()
+    assert "found 1 failure of the product. None is open." in as_sentence(read_record(root))
 
 
 def test_fault_of_a_checker_is_counted_apart(root: Path) -> None:
     record("1:4")
     assert 0 == CliRunner().invoke(recording.fixed_command, ["3", "a cause", "--checker"]).exit_code
-    assert "found no failure of the product and 1 of a checker." in (root / "README.md").read_text()
+    assert "found no failure of the product and 1 of a checker." in as_sentence(read_record(root))
 
 
 def test_interrupted_range_is_counted_and_gets_its_bound_only_at_its_planned_end(root: Path) -> None:
@@ -131,12 +129,8 @@ def test_generated_applications_have_their_own_seeds_total_and_bound(root: Path,
     assert 0 == record("5:10").exit_code
     running.save(20, [7])
 
-    assert "and 20 generated applications found 1 failure of the product." in (root / "README.md").read_text()
+    assert "and 20 generated applications found 1 failure of the product." in as_sentence(read_record(root))
     assert "| runs of the simulator | 6 |\n| generated applications | 20 |" in as_markdown(read_record(root))
     assert 2 == len(bounds(root))
     with pytest.raises(ValueError, match="24:24 are in the record"):
         applications.Recording(24, planned=5)
-
-
-def test_committed_readme_says_what_the_committed_json_says() -> None:
-    assert readme_sentence(read_record(ROOT)) in (ROOT / "README.md").read_text().splitlines()
