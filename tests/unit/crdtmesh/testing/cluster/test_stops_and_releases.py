@@ -9,6 +9,8 @@ import pytest
 from crdtmesh.sdk import CallError, Context, GCounter, System, action, listens, timer
 from crdtmesh.testing import simulated
 
+pytestmark = pytest.mark.slow
+
 
 async def book(ctx):
     await ctx.actor("shop", "account").book("tea")
