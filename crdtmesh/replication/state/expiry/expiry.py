@@ -154,6 +154,8 @@ class Expiry:
         self.wall_ms, self.now_ns = wall_ms, now_ns
         self.due_ms = NEVER_DUE_MS
         self.is_behind = False
+        # By how much the wall clock is behind the voters' time: the most since `follow_voters` last saw that fall.
+        self._lag_ms = 0
         self.delay_ms: Callable[[EntryKey], int] = lambda _: 0
         self.is_needed: Callable[[EntryKey, int], bool] = lambda _key, _ms: False
         self.voters_ms: Callable[[int], int] = lambda _: 0
@@ -368,6 +370,20 @@ class Expiry:
         self.wall_ms, self.now_ns = wall_ms, now_ns
         if was_ahead:
             self._reschedule()
+
+    def follow_voters(self) -> None:
+        """Compares the wall clock with the voters' time. If that was set back, unhides what it has expired early."""
+        lag_ms = max(0, self.voters_ms(self.wall_ms) - self.wall_ms)
+        if lag_ms < self._lag_ms - GRACE_MS:
+            self._lag_ms = lag_ms
+            for key in [key for key in self._hidden if (self.of(key) or 0) > self.wall_ms + lag_ms]:
+                self.unhide(key)
+        self._lag_ms = max(self._lag_ms, lag_ms)
+        self.update_is_behind()
+
+    def update_is_behind(self) -> None:
+        """Sets `is_behind` after a tick."""
+        self.is_behind = self._lag_ms > 0 or self.due_ms <= self.wall_ms
 
     def _reschedule(self) -> None:
         """Corrects the schedule after the wall clock was set back, and unhides the entries that expired too early.

@@ -90,6 +90,36 @@ def test_node_without_hosts_notices_that_the_other_voters_have_corrected_their_c
     simulate(scenario, NO_ACTORS)
 
 
+def test_right_clock_shows_an_entry_again_once_the_other_voters_have_corrected_theirs():
+    async def scenario(cluster):
+        cart = cluster.client("n1").map("shop", "cart", ttl="1h", write="all")
+        await cart.put("milk", 2)
+        for ahead, expected in ("8h", {}), (0, {"milk": 2}):
+            for node in "n2", "n3":
+                cluster.skew(node, ahead)
+            await cluster.wait(6)
+            assert expected == await cart.get()
+
+    simulate(scenario, NO_ACTORS)
+
+
+def test_non_voter_empties_no_entry_after_it_has_reached_only_the_voter_with_a_fast_clock():
+    async def scenario(cluster):
+        cluster.add("n3", votes=False)
+        await cluster.wait(15)
+        cart = cluster.client("n3").map("shop", "cart", ttl="1h")
+        await cart.put("milk", 2)
+        cluster.skew("n2", "8h")
+        cluster.partition("n1")
+        await cluster.wait(80)
+        cluster.heal()
+        await cluster.wait(40)
+        await cart.put("tea", 1)
+        assert {"milk": 2, "tea": 1} == await cart.get()
+
+    simulate(scenario, NO_ACTORS, nodes=2, spare=1)
+
+
 @dataclass
 class Stock:
     count: int = 0
