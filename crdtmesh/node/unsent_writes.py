@@ -2,8 +2,8 @@
 
 A node answers for the replication events of its own runs, and of the runs of former members. Each other event is on the
 disk of the member that wrote it. Anti-entropy reports which events a peer has. Those reports are only in memory, so a
-stopping node stores which members have each of its runs. After a crash, the last run's writes count as unsent until a
-peer reports them again.
+stopping node stores which members have each of its runs. A stored member counts only until its next link, because it
+may return with another disk. After a crash, the last run's writes count as unsent until a peer reports them again.
 """
 
 from __future__ import annotations
@@ -94,7 +94,8 @@ class UnsentWrites:
             for run in self._runs()
             if complete or not run.unsent
         }
-        if holders := {run: names for run, names in holders.items() if names}:
+        holders = {run: names for run, names in holders.items() if names}
+        if holders or self._stored:
             with contextlib.suppress(OSError):
                 self._files.write(RUN_HOLDERS, json.dumps(holders).encode(), wait=False)
 
@@ -107,9 +108,10 @@ class UnsentWrites:
         for claim in read_claims(succession.systems).values():
             if claim.node not in others:
                 runs.update((claim.run, *claim.settled, *claim.recent))
+        unlinked = {name for name in others if not self._replica.trimmer.was_linked(name)}
         for run in sorted(runs):
             stored = self._stored.get(run.hex())
-            yield _Run(run, 0, stored) if stored and set(stored).issubset(others) else self._compare(run, others)
+            yield _Run(run, 0, stored) if stored and unlinked.issuperset(stored) else self._compare(run, others)
 
     def _compare(self, run: bytes, others: Collection[str]) -> _Run:
         unsent, holders = 0, set()

@@ -178,6 +178,25 @@ def test_isolated_nodes_that_leave_at_once_do_not_rely_on_each_other():
     simulate(scenario, system)
 
 
+def test_stored_confirmation_does_not_count_once_the_peer_has_returned_with_an_empty_disk():
+    async def scenario(cluster):
+        await restart(cluster, "n2", votes=False)
+        await cluster.store("n1", 1, "shop")
+        await cluster.wait(5)
+        await cluster.retire("n2")
+        await restart(cluster, "n1")
+        cluster.limit_links(20_000)
+        cluster.add("n2", votes=False)
+        await cluster.wait(10)
+        cluster.partition("n1")
+        for _ in range(2):
+            with pytest.raises(InvalidRequest, match="keeps serving"):
+                await leave(cluster, "n1")
+            await restart(cluster, "n1")
+
+    simulate(scenario, system, nodes=2)
+
+
 def test_all_nodes_leave_at_once_right_after_a_write():
     async def scenario(cluster):
         for name in cluster.names:
