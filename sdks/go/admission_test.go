@@ -9,6 +9,28 @@ import (
 	"example.com/crdtmesh/internal/wire"
 )
 
+func TestLargeBatchesWaitAtALimitOfTheirOwnAndFailUnsent(t *testing.T) {
+	var limits bulkLimits
+	take := func(size int) (func(), error) {
+		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+		defer cancel()
+		return limits.take(ctx, &wire.AppendRequest{Records: []*wire.StreamRecord{{Key: string(make([]byte, size))}}})
+	}
+	var release func()
+	for range 8 {
+		release, _ = take(40_000)
+	}
+	if _, err := take(40_000); CodeOf(err) != "timeout" || MayHaveHappened(err) {
+		t.Fatalf("beyond the limit: %v", err)
+	}
+	release()
+	for _, size := range []int{40_000, 100} {
+		if _, err := take(size); err != nil {
+			t.Fatalf("%d bytes: %v", size, err)
+		}
+	}
+}
+
 func TestCallsBeyondTheLimitAreSentOnlyIfTheyHaveTimeForAReply(t *testing.T) {
 	pending := newCalls(false)
 	add := func(left time.Duration, caller *wire.ActorId) *call {

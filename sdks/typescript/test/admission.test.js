@@ -5,6 +5,20 @@ import { Actors } from '../dist/wire/crdtmesh/v1/actors_pb.js'
 import { Cluster } from '../dist/wire/crdtmesh/v1/cluster_pb.js'
 import { State } from '../dist/wire/crdtmesh/v1/state_pb.js'
 
+test('large batches wait at a limit of their own, and fail unsent', async () => {
+  const admission = new Admission()
+  const turn = (size, timeoutMs) => admission.bulkTurn(State.method.updateMany, size, timeoutMs)
+  const ends = await Promise.all(Array.from({ length: 8 }, () => turn(40_000, 10_000)))
+
+  assert.equal(turn(100, 1), undefined)
+  await assert.rejects(turn(40_000, 2), { code: 'timeout', outcome: 'not_applied' })
+  const waiting = turn(40_000, 10_000)
+  ends[0]()
+  ends[0]()
+  await waiting
+  await assert.rejects(turn(40_000, 2), { outcome: 'not_applied' })
+})
+
 test('locks, cancellations and long polls do not wait for a burst of other calls', async () => {
   const admission = new Admission()
   const take = (method, request) => admission.slotsFor(method, request)?.take(1)
