@@ -19,6 +19,24 @@ async def main(address):
 asyncio.run(main(sys.argv[1]))
 `;
 
+/** 100 dead letters between two that have expired, so that the first request of a bulk retry has one in any order. */
+const EXPIRED = `
+import asyncio, sys
+from crdtmesh.sdk import Client
+async def expire(client, total):
+    await client.send("films", "render", "bill", "cinema", expires=0.1)
+    while sum(call.phase == "given up" for call in await client.kept_calls()) < total:
+        await asyncio.sleep(0.1)
+async def main(address):
+    async with Client(address) as client:
+        await expire(client, 1)
+        jobs = await asyncio.gather(*(client.submit("films", "render", "bill", "studio") for _ in range(100)))
+        await asyncio.gather(*(job.result() for job in jobs), return_exceptions=True)
+        await expire(client, 102)
+        await client.invoke("films", "render", "fill")
+asyncio.run(main(sys.argv[1]))
+`;
+
 test("operators see counts, filter the work, read a traceback, retry in bulk, and read an event history", async (t) => {
   const [node, browser] = await Promise.all([startUp(t, "--name", "north", "--drain-timeout-s", "0", "--actors", "tests.page.films:system"), launch(t)]);
   await promisify(execFile)(PYTHON, ["-c", MUCH, node.grpc], { cwd: ROOT });
@@ -87,6 +105,20 @@ test("operators see counts, filter the work, read a traceback, retry in bulk, an
   assert.equal(new URL(page.url()).hash, "#actors?actor=films/render");
   await page.reload();
   await page.getByRole("heading", { name: "render" }).waitFor();
+  assert.deepEqual(page.faults, []);
+});
+
+test("a bulk retry goes on after a dead letter that the node refuses", async (t) => {
+  const [node, browser] = await Promise.all([startUp(t, "--drain-timeout-s", "0", "--actors", "tests.page.films:system"), launch(t)]);
+  await promisify(execFile)(PYTHON, ["-c", EXPIRED, node.grpc], { cwd: ROOT });
+  const page = await open(t, browser, `http://${node.http}/mesh/ui/#calls`, { viewport: { width: 1360, height: 800 } });
+  const button = (name) => page.getByRole("button", { name, exact: true });
+
+  await button("102 dead letters").click();
+  await button("Retry all matching dead letters…").click();
+  await button("Retry 102 dead letters").click();
+  await page.getByText(/expired.*Dead letters without such a problem are retried/).waitFor();
+  await button("2 dead letters").waitFor();
   assert.deepEqual(page.faults, []);
 });
 
