@@ -3,6 +3,7 @@
 from crdtmesh.runtime.errors import ShuttingDown
 from crdtmesh.runtime.events import OffersChanged
 from crdtmesh.runtime.messages import HostId
+from crdtmesh.runtime.routing.last_turns import running_turns
 from crdtmesh.runtime.topics.publishing import SPAWN_ACTION
 from crdtmesh.runtime.wiring import Parts
 
@@ -43,6 +44,32 @@ class Shutdown:
             return bool(self._parts.recalls.in_flight())
         record = self._parts.hosts.get(host)
         return record is not None and bool(self._parts.recalls.in_flight(record))
+
+    def has_turns(self, host: HostId) -> bool:
+        """Whether a host has turns in flight, other than jobs."""
+        record = self._parts.hosts.get(host)
+        return record is not None and bool(running_turns(record))
+
+    def begin_last_turns(self, host: HostId) -> None:
+        """Lets a host's running turns call those of its actors that have no other host. Call `host_leaving` next."""
+        hosts, offers = self._parts.hosts, self._parts.remote_offers
+        if (record := hosts.get(host)) is None:
+            return
+        record.last_definitions = {
+            address: definition
+            for address, definition in record.definitions.items()
+            if hosts.per_node.includes(address) or not offers.nodes(address)
+        }
+        if record.last_definitions:
+            record.last_turns = running_turns(record)
+            hosts.leaving[host] = record
+
+    def has_last_turns(self, host: HostId) -> bool:
+        """Whether a turn of `begin_last_turns` has yet to end. Once none has, the host takes no further call."""
+        leaving = self._parts.hosts.leaving
+        if host in leaving and not any(number in self._kernel.live for number in leaving[host].last_turns):
+            leaving.pop(host).last_turns.clear()
+        return host in leaving
 
     def drain(self, left_ms: int = 0) -> None:
         """Refuses new calls of clients and peers from now on. Calls that were already accepted run to completion.

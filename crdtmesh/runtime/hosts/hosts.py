@@ -38,6 +38,8 @@ class Hosts:
         self.has_write_levels = False
         self.hung = HungHandlers()
         self.silent = SilentHosts()
+        # The hosts that serve only the calls of their last turns (`routing.last_turns`).
+        self.leaving: dict[HostId, Host] = {}
         self._are_finishing = False
         # The hosts of each actor, in the order of their latest registration.
         self._hosts_of: dict[ActorAddress, list[Host]] = {}
@@ -90,6 +92,7 @@ class Hosts:
         """Removes and returns a host. Its actors revert to the latest definitions of the remaining hosts."""
         host = self.retire(host_id)
         self._by_id.pop(host_id, None)
+        self.leaving.pop(host_id, None)
         self.hung.host_lost(host_id)
         self.silent.clear(host_id)
         return host

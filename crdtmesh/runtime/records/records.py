@@ -624,6 +624,8 @@ class Host:
         is_finishing: the host or its node is shutting down, so the host gets no new jobs.
         drain_ends_ns: the end of its own drain timeout; None until it has announced its shutdown.
         takes_tasks: False once the host is leaving, and gets no further durable call or message.
+        last_turns: once it has withdrawn its actors, the turns whose calls it still serves (`routing.last_turns`).
+        last_definitions: the definitions of those actors.
     """
 
     __slots__ = (
@@ -639,6 +641,8 @@ class Host:
         "id",
         "is_finishing",
         "keeps_state",
+        "last_definitions",
+        "last_turns",
         "out",
         "starts",
         "step_count",
@@ -652,6 +656,8 @@ class Host:
         self.is_finishing = False
         self.drain_ends_ns: int | None = None
         self.takes_tasks = True
+        self.last_turns: set[int] = set()
+        self.last_definitions: dict[ActorAddress, ActorDefinition] = {}
         self.keeps_state = keeps_state
         self.applies_parts = False
         self.applies_edits = False
@@ -669,7 +675,8 @@ class Host:
 
     def definition(self, address: ActorAddress) -> ActorDefinition:
         """Returns the host's definition of an actor. An instance gets the definition of its template."""
-        definition = self.definitions[declared_as(address)]
+        declared = declared_as(address)
+        definition = self.definitions.get(declared) or self.last_definitions[declared]
         return replace(definition, address=address) if address.parent else definition
 
     def slots_of(self, definition: ActorDefinition) -> CallSlots:
