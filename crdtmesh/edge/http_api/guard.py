@@ -6,7 +6,8 @@ origin must be the server's own, and on loopback the host must be an IP address 
 Unix socket.
 
 A proxy on this machine also connects from loopback, on behalf of clients anywhere. Its headers reveal this, and such a
-request needs a token like any remote request.
+request needs a token like any remote request. nginx adds no header by default, but before 1.29.7 it is recognized by
+HTTP/1.0 with `Connection: close`. HTTP/1.0 alone proves nothing, because ApacheBench and shell scripts use it.
 """
 
 from __future__ import annotations
@@ -27,6 +28,8 @@ from crdtmesh.identity.tickets import is_ticket
 REMEMBERED_MAX: Final = 64
 
 TICKET_PARAMETER: Final = "ticket"
+
+_NGINX_FIELD: Final = 'HTTP/1.0 "Connection: close"'
 
 
 class Forbidden(Exception):
@@ -73,7 +76,8 @@ def _refusal(host: str, origin: str | None, address: str) -> str | None:
 
 def proxy_field(request: Request) -> str:
     """Returns the name of a header which shows that a proxy forwarded the request; empty if there is none."""
-    return next((name for name in PROXY_FIELDS if name in request.headers), "")
+    is_like_nginx = request.version == (1, 0) and request.headers.get("Connection", "").lower() == "close"
+    return next((name for name in PROXY_FIELDS if name in request.headers), _NGINX_FIELD if is_like_nginx else "")
 
 
 def is_certified(access: Access, request: Request) -> bool:

@@ -43,7 +43,7 @@ async def node(nodes: Nodes, tmp_path: Path) -> LocalNode:
 
 @pytest.fixture
 async def proxy(node: LocalNode, tmp_path: Path) -> AsyncIterator[Path]:
-    """A folder with the sockets `http` and `grpc`, at which nginx listens."""
+    """A folder with the sockets `http`, `grpc` and `bare`, at which nginx listens. `bare` sets no header."""
     over_http, over_grpc = re.findall(r"^```nginx\n(.*?)^```$", PAGE.read_text(), re.MULTILINE | re.DOTALL)
     (tmp_path / "nginx.conf").write_text(f"""
         daemon off; master_process off; pid {tmp_path}/pid; error_log {tmp_path}/errors;
@@ -51,6 +51,15 @@ async def proxy(node: LocalNode, tmp_path: Path) -> AsyncIterator[Path]:
         http {{
             access_log off;
             {"".join(f"{name}_temp_path {tmp_path}/{name};" for name in TEMPORARY)}
+            server {{
+                listen unix:{tmp_path}/bare;
+                location / {{
+                    proxy_pass http://{node.http};
+                    # The defaults before nginx 1.29.7:
+                    proxy_http_version 1.0;
+                    proxy_set_header Connection close;
+                }}
+            }}
             server {{ listen unix:{tmp_path}/http; {over_http.replace("127.0.0.1:9001", node.http)} }}
             server {{ listen unix:{tmp_path}/grpc http2; {over_grpc.replace("127.0.0.1:9980", node.grpc)} }}
         }}
@@ -93,3 +102,16 @@ async def test_large_messages_streams_and_editors_pass(node: LocalNode, proxy: P
             change = messages.change(Doc({"body": Text("x" * LARGE)}).get_update())
             await editor.send_bytes(change)
             assert change == await editor.receive_bytes()  # it is saved
+
+
+async def test_client_of_an_nginx_without_forwarding_headers_is_not_local(node: LocalNode, proxy: Path) -> None:
+    async with Client(node.grpc) as client:
+        shown = {"authorization": f"Bearer {await client.ticket('hello/Clock', call=True)}"}
+    (proxy / "ready").touch()
+
+    async with ClientSession("http://localhost", connector=UnixConnector(f"{proxy}/bare")) as session:
+        for path, status in (("/mesh/v1/state/hello/", 401), ("/metrics", 401), ("/health/live", 200)):
+            async with session.get(path) as answer:
+                assert status == answer.status, path
+        async with session.post("/wait", json={"value": f"{proxy}/ready"}, headers=shown) as answer:
+            assert b"1\n2\n" == await answer.read()

@@ -6,6 +6,7 @@ from contextlib import nullcontext
 from typing import Any
 
 import pytest
+from aiohttp import HttpVersion10, HttpVersion11
 from aiohttp.test_utils import make_mocked_request
 
 from crdtmesh.edge.access import PROXY_FIELDS, Access, current
@@ -124,3 +125,19 @@ def test_closed_connection_is_not_treated_as_local() -> None:
     for judge in (check_origin, is_remote, lambda gone: enter(Access("shops", is_open=False), "http/system", gone)):
         with pytest.raises(ConnectionError):
             judge(request)
+
+
+@pytest.mark.parametrize(
+    ("version", "headers", "is_proxied"),
+    [
+        pytest.param(HttpVersion10, {"Connection": "close"}, True, id="nginx"),
+        pytest.param(HttpVersion10, {}, False, id="ab"),
+        pytest.param(HttpVersion10, {"Connection": "Keep-Alive"}, False, id="ab -k"),
+        pytest.param(HttpVersion11, {"Connection": "close"}, False, id="urllib"),
+    ],
+)
+def test_only_nginxs_form_of_http_1_0_counts_as_proxied(version: Any, headers: Any, is_proxied: bool) -> None:
+    request = make_mocked_request("GET", "/metrics", headers, version=version, transport=Socket(LOOPBACK))
+
+    with pytest.raises(Refused, match=r"HTTP/1\.0") if is_proxied else nullcontext():
+        enter(Access("shops"), "http/metrics", request)
