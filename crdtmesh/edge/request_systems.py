@@ -6,7 +6,7 @@ from typing import Any, Final
 # The fields that lead to a system's name. A test checks that no request of a client has another.
 _PARTS: Final = frozenset({"key", "actor", "actors", "others", "selector"})
 
-# Listings in which an empty name means all systems. They show names and counts, and no data.
+# Listings in which an empty name means all systems. They leave out the closed ones.
 _LISTINGS: Final = frozenset({"ListActorsRequest", "WorkSelector"})
 
 # `Access.check_call` judges a call, with its actor and action.

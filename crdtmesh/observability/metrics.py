@@ -11,7 +11,8 @@ from __future__ import annotations
 import sys
 import time
 from bisect import bisect_left
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
+from copy import copy
 from itertools import accumulate
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Final, NamedTuple
@@ -232,10 +233,27 @@ class Metrics:
         """Records how long a call to a user function took, by its outcome: `ok` or an error code."""
         self._callbacks.observe(("" if outcome == "ok" else outcome,), seconds)
 
-    def exposition(self, accepted: str = "") -> tuple[str, bytes]:
-        """Returns the content type and body for an `Accept` header. The default is the classic Prometheus format."""
+    def exposition(self, accepted: str = "", hidden: Container[str] = ()) -> tuple[str, bytes]:
+        """Returns the content type and body for an `Accept` header. The default is the classic Prometheus format.
+
+        The series of the `hidden` systems are left out.
+        """
         encode, content_type = choose_encoder(accepted)
-        return content_type, encode(self._registry)
+        return content_type, encode(_WithoutSystems(self._registry, hidden) if hidden else self._registry)
+
+
+class _WithoutSystems(Collector):
+    """The metrics of another collector, without the series of some systems."""
+
+    def __init__(self, source: Collector, hidden: Container[str]) -> None:
+        self._source = source
+        self._hidden = hidden
+
+    def collect(self) -> Iterable[Metric]:
+        for family in self._source.collect():
+            shown = copy(family)
+            shown.samples = [each for each in family.samples if each.labels.get("system", "") not in self._hidden]
+            yield shown
 
 
 class _Durations(Collector):

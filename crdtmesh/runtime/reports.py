@@ -1,7 +1,7 @@
 """What the rest of a node may ask about its runtime: for `status`, metrics, offers and the checks of requests."""
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Container, Iterator, Sequence
 
 from crdtmesh.common.levels import Level
 from crdtmesh.replication.update import Part
@@ -49,10 +49,11 @@ class Reports:
         """How many calls and updates are in flight."""
         return len(self._kernel.live) + len(self._parts.turnless.waiting)
 
-    def open_calls(self, count: int) -> tuple[list[OpenCall], int]:
-        """Returns the `count` oldest calls in flight, and the total number in flight."""
+    def open_calls(self, count: int, hidden: Container[str] = ()) -> tuple[list[OpenCall], int]:
+        """Returns the `count` oldest calls in flight, and their total number, except in the `hidden` systems."""
         self._parts.turnless.promote()
-        return open_calls(self._kernel.live.values(), count, now_ns=self._kernel.now_ns)
+        turns = [turn for turn in self._kernel.live.values() if turn.actor.system not in hidden]
+        return open_calls(turns, count, now_ns=self._kernel.now_ns)
 
     def running_turns(self) -> list[tuple[ActorAddress, str]]:
         """Returns the actor and action of each turn that a host or a peer has not answered. Complexity: O(calls)."""

@@ -8,6 +8,7 @@ from typing import Protocol
 
 from crdtmesh.crdts.core.values import decode
 from crdtmesh.edge.access import CALLER_ROLE, current
+from crdtmesh.edge.closed_listings import hide_in_status
 from crdtmesh.edge.grpc_api.calls.context import Context, timeout_ms_of
 from crdtmesh.edge.grpc_api.calls.failures import Failed, answering
 from crdtmesh.edge.grpc_api.entry_changes import ChangesView, changes_to_proto
@@ -152,7 +153,9 @@ class ClusterServicer(cluster_pb2_grpc.ClusterServicer):
         self, request: cluster_pb2.StatusRequest, context: Context
     ) -> cluster_pb2.StatusResponse:
         """Returns this node's health."""
-        return await (await self._node(context)).status(digests=request.digests)
+        status = await (await self._node(context)).status(digests=request.digests)
+        hide_in_status(status)
+        return status
 
     async def Sync(self, request: cluster_pb2.SyncRequest, context: Context) -> cluster_pb2.SyncResponse:  # noqa: N802
         """Waits for every member's earlier writes."""

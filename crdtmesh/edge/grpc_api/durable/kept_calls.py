@@ -13,6 +13,7 @@ from crdtmesh.common.cron_times import parse_cron
 from crdtmesh.crdts.core import values
 from crdtmesh.edge.access import Access, current, is_operator
 from crdtmesh.edge.adapters.invocations import invocation_from
+from crdtmesh.edge.closed_listings import hidden_systems, shown_caller
 from crdtmesh.edge.grpc_api.calls.context import Context, timeout_ms_of
 from crdtmesh.edge.grpc_api.calls.failures import Failed, answering, done
 from crdtmesh.edge.grpc_api.durable.known_sites import is_unknown_site
@@ -68,7 +69,7 @@ class KeptCallsServicer:
         count = min(request.limit or ROWS, ROWS_MAX)
         if request.ByteSize() > _LIST_REQUEST_BYTES_MAX:
             raise Failed(ErrorCode.INVALID_REQUEST, "the filters or the page token are longer than any name or token")
-        selection = self._selection(request)
+        selection = self._selection(request)._replace(hidden=hidden_systems())
         reply = await self._ask(lambda calls, caller, call: calls.list(caller, call, count, selection))
         found: Any = values.decode(reply[1])
         total, rows, token, incomplete = found
@@ -86,6 +87,7 @@ class KeptCallsServicer:
     def _listed(self, row: ListedCall, *, shows_arguments: bool) -> kept_calls_pb2.KeptCall:
         """Converts a row, and adds a job's progress or retry."""
         call = _to_proto(row, shows_arguments=shows_arguments)
+        call.by = shown_caller(call.by, hidden_systems())
         job = self._engine.runtime.jobs.find(call.id) if call.kind == CallKind.JOB else None
         if job is not None and job.run.is_running:
             call.fraction, call.text = job.run.fraction, job.run.text

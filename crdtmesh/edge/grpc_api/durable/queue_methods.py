@@ -9,6 +9,7 @@ from crdtmesh.common.field_paths import name_in
 from crdtmesh.common.namesakes import Meaning, ambiguity
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.edge.access import current, is_operator
+from crdtmesh.edge.closed_listings import hidden_systems
 from crdtmesh.edge.grpc_api.calls.context import Context, timeout_ms_of
 from crdtmesh.edge.grpc_api.calls.failures import Failed, answering
 from crdtmesh.edge.grpc_api.durable.kept_calls import KeptCallsServicer
@@ -60,7 +61,8 @@ class QueuesServicer(KeptCallsServicer):
     async def FindWork(self, request: pb.WorkRequest, context: Context) -> None:  # noqa: N802
         """Streams the selected work that has not ended."""
         phase = _phase_in(request, *Phase) if request.phase else None
-        async with aclosing(Queues(self._engine, self._pending).find(self._stored(request.selector), phase)) as batches:
+        queues = Queues(self._engine, self._pending)
+        async with aclosing(queues.find(self._stored(request.selector), phase, hidden_systems())) as batches:
             async for batch in batches:
                 await context.write(self._page(batch))
 

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections import Counter
-from collections.abc import AsyncGenerator, Iterator
+from collections.abc import AsyncGenerator, Container, Iterator
 from typing import Any, Final, NamedTuple
 
 from crdtmesh.common.namesakes import Meaning, meaning_of
@@ -69,11 +69,11 @@ class Queues:
                 return type_url == STATE_CHANGED, reached
             await asyncio.sleep(POLL_S)
 
-    async def find(self, selector: Selector, phase: Phase | None) -> AsyncGenerator[Batch]:
-        """Yields the selected work in one phase, or with None in all."""
+    async def find(self, selector: Selector, phase: Phase | None, hidden: Container[str] = ()) -> AsyncGenerator[Batch]:
+        """Yields the selected work in one phase, or with None in all, except that of the `hidden` systems."""
         running = await self._running(selector, Poll.RUNNING)
         for tasks in _batches(self._control.scan(selector)):
-            yield self._select(tasks, phase, running)
+            yield self._select([task for task in tasks if task.actor.system not in hidden], phase, running)
             await asyncio.sleep(0)
 
     async def meanings(self, selector: Selector, phase: Phase | None) -> set[Meaning]:

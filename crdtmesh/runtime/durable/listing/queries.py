@@ -5,7 +5,7 @@ from typing import Any, Final
 
 from crdtmesh.crdts.core import values
 from crdtmesh.crdts.errors import CrdtError
-from crdtmesh.runtime.durable.listing.call_list import LocalCallReport, Selection, read_report
+from crdtmesh.runtime.durable.listing.call_list import DECODED_MAX, LocalCallReport, Selection, read_report
 from crdtmesh.runtime.durable.listing.positions import parse_token
 from crdtmesh.runtime.kernel.pauses import Selector
 from crdtmesh.runtime.routing.peer_requests import Response
@@ -16,6 +16,8 @@ _FIELD_TYPES: Final = [int, str, str, str, str, str, str, str, bool]  # the last
 
 def encode_query(selection: Selection, count: int) -> bytes:
     """Returns the payload that asks a peer for its first `count` selected rows."""
+    if selection.hidden and selection.after is None:
+        count = DECODED_MAX  # the peer's first rows may all be hidden
     token = "" if selection.after is None else selection.after.token()
     return _PREFIX + values.encode([count, token, selection.phase, selection.kind, *selection.target])
 
