@@ -24,7 +24,7 @@ class WithBlocks:
 
     def enter(self) -> None:
         """Call this in `__enter__`. A direct call of that method, as by `ExitStack`, has no statement to track."""
-        self._is_tracking = self._is_tracking or self._is_any_running()
+        self._is_tracking = self._is_any_running()
 
     @property
     def have_ended(self) -> bool:

@@ -77,6 +77,13 @@ def interrupt_at(name, moment):
 
 with Client(sys.argv[1]) as client, contextlib.ExitStack() as stack, client.lock("test", "held", ttl=3):
     stack.enter_context(client.lock("test", "stacked", ttl=3))
+    retried, reused = client.lock("test", "retried", ttl=3, wait=0), client.lock("test", "reused", ttl=3)
+    with client.lock("test", "retried"), contextlib.suppress(LockTaken), retried:
+        pass
+    stack.enter_context(retried)
+    stack.enter_context(reused)
+    with contextlib.suppress(RuntimeError), reused:
+        pass
     interrupts = []  # their tracebacks refer to the locks
     for name, moment in [("__enter__", "return"), ("__exit__", "call")]:
         try:
@@ -89,7 +96,7 @@ with Client(sys.argv[1]) as client, contextlib.ExitStack() as stack, client.lock
     for name in ("__enter__", "__exit__"):
         with client.lock("test", name, wait=20):
             pass
-    for name in ("held", "stacked"):
+    for name in ("held", "stacked", "retried", "reused"):
         with contextlib.suppress(LockTaken), client.lock("test", name, wait=0):
             sys.exit(f"{name} was released")
 """
