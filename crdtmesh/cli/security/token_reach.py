@@ -59,7 +59,11 @@ def uninformed_among(members: Sequence[Member], voters: Iterable[str]) -> Uninfo
 async def _ask(address: str, cluster: str) -> Uninformed | None:
     os.environ.setdefault("GRPC_VERBOSITY", "NONE")
     from crdtmesh.sdk.client.client import Client
+    from crdtmesh.sdk.errors import CallError
 
-    async with Client(address, timeout=_TIMEOUT_S) as client:
-        status = await client.status()
-        return uninformed_among(await client.members(), status.majority.voters) if status.cluster == cluster else None
+    try:
+        async with Client(address, timeout=_TIMEOUT_S) as client:
+            status, members = await client.status(), await client.members()
+    except CallError:
+        return None
+    return uninformed_among(members, status.majority.voters) if status.cluster == cluster else None

@@ -33,3 +33,14 @@ def test_full_file_does_not_hide_that_the_local_revocation_has_worked(tmp_path, 
     assert 1 == ran.exit_code
     assert "is revoked on this machine only" in ran.output
     assert {} == tokens.read_tokens(tmp_path / "tokens.json")
+
+
+def test_revocation_succeeds_while_the_node_is_down(tmp_path, monkeypatch):
+    monkeypatch.setenv("CRDTMESH_ENDPOINT", f"unix:{tmp_path}/gone")
+    monkeypatch.setattr("crdtmesh.cli.security.token_reach._TIMEOUT_S", 0.05)
+    CliRunner().invoke(cli, ["tokens", "issue", "till", "--role", "client", "--identity-dir", str(tmp_path)])
+
+    ran = CliRunner().invoke(cli, ["tokens", "revoke", "till", "--identity-dir", str(tmp_path)])
+
+    assert 0 == ran.exit_code
+    assert "other nodes accept it until" in ran.output
