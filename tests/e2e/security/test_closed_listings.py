@@ -101,5 +101,7 @@ async def test_listings_leave_out_a_closed_system(nodes: Nodes, monkeypatch: pyt
             assert ["bakery"] == [each.system for each in await till.kept_calls(limit=1)]
             with pytest.raises(Forbidden):
                 await till.state.get("_mesh", "aliases", "LWWMap")
+            with pytest.raises(Forbidden):
+                await asyncio.wait_for(anext(aiter(till.subscribe("_mesh", "document presence"))), 20)
         release.set()
         await asyncio.gather(*calls)
