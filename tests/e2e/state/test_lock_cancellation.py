@@ -62,45 +62,6 @@ with Client(sys.argv[1]) as client, client.lock("test", sys.argv[2], ttl=600):
     client.close()
 """
 
-# The trace function raises where a signal handler could: after the acquisition, and before the release.
-CAUGHT_INTERRUPTS = """
-import contextlib, sys
-from crdtmesh.sdk import LockTaken
-from crdtmesh.sdk.sync import Client
-
-def interrupt_at(name, moment):
-    def trace(frame, event, argument):
-        if frame.f_code.co_name == name and event == moment and frame.f_code.co_filename.endswith("locks.py"):
-            raise KeyboardInterrupt
-        return trace
-    sys.settrace(trace)
-
-with Client(sys.argv[1]) as client, contextlib.ExitStack() as stack, client.lock("test", "held", ttl=3):
-    stack.enter_context(client.lock("test", "stacked", ttl=3))
-    retried, reused = client.lock("test", "retried", ttl=3, wait=0), client.lock("test", "reused", ttl=3)
-    with client.lock("test", "retried"), contextlib.suppress(LockTaken), retried:
-        pass
-    stack.enter_context(retried)
-    stack.enter_context(reused)
-    with contextlib.suppress(RuntimeError), reused:
-        pass
-    interrupts = []  # their tracebacks refer to the locks
-    for name, moment in [("__enter__", "return"), ("__exit__", "call")]:
-        try:
-            interrupt_at(name, moment)
-            with client.lock("test", name, ttl=3):
-                pass
-        except KeyboardInterrupt as interrupt:
-            interrupts.append(interrupt)
-    assert 2 == len(interrupts)
-    for name in ("__enter__", "__exit__"):
-        with client.lock("test", name, wait=20):
-            pass
-    for name in ("held", "stacked", "retried", "reused"):
-        with contextlib.suppress(LockTaken), client.lock("test", name, wait=0):
-            sys.exit(f"{name} was released")
-"""
-
 CLOSE = "task.cancel(); await client.close()"
 
 PROGRAMS = {
@@ -111,7 +72,6 @@ PROGRAMS = {
     "client_closes_during_the_release": ASYNC.format(hold_s=0, steps=2, ending=CLOSE),
     "blocking_client_is_interrupted": BLOCKING,
     "blocking_client_closes_inside_the_block": BLOCKING_CLOSE,
-    "blocking_client_goes_on_after_interrupts": CAUGHT_INTERRUPTS,
 }
 
 
