@@ -18,6 +18,7 @@ _BURST_NS: Final = 50_000_000
 
 _FIRST_BYTES: Final = 8 * 1024
 _FRAGMENT_BYTES_MIN: Final = 1024
+"""A window holds at least two such fragments, so each peer keeps 2 KiB in flight on the slowest line."""
 
 _STEP_BYTES_MAX: Final = 32 * 1024
 """A window falls no lower than twice what one pong acknowledges. With larger steps, a large one would take minutes."""
