@@ -52,7 +52,7 @@ def _is_installed(name: str, case: Case) -> bool:
     try:
         importlib.import_module(f"benchmarks.queues.{case.peer}")
     except ImportError as error:
-        progress(f"{name} is left out: {error}; see docs/measurements.md for what to install")
+        progress(f"{name} is left out: {error}; see benchmarks/README.md for what to install")
         return False
     if shutil.which(case.program) is None:
         progress(f"{name} is left out: {case.program} not found")

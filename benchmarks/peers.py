@@ -14,7 +14,7 @@ from benchmarks.harness import progress
 
 _EXTRA: Final = "pip install '.[bench]'"
 _JDK: Final = "install a JDK of Java 17 or newer"
-_PROGRAMS: Final = "put it on PATH; 'Repeating the measurements' in docs/measurements.md says how to get it"
+_PROGRAMS: Final = "put it on PATH; benchmarks/README.md says how to get it"
 
 
 class Missing(Exception):
