@@ -115,9 +115,9 @@ class Hosts:
         """Stops placing an actor on a host that is shutting down, if another local host can take the actor over.
 
         When code is reloaded, the old and the new host overlap. Calls must reach the new host at once, while the old
-        host finishes its jobs. Returns the hosts that lost an actor.
+        host finishes its jobs or its last turns. Returns the hosts that lost an actor.
         """
-        changed = []
+        changed = [host for host in self.leaving.values() if any(map(self.has_host, host.last_definitions))]
         for host in self._by_id.values():
             if host.is_finishing:
                 replaced = [
