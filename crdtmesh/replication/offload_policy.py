@@ -1,9 +1,14 @@
 """Decides which work of a local update is too slow for the event loop, and must run in a worker thread."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from typing import Final
 
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.errors import InvalidOperation
 from crdtmesh.crdts.json.json_document import JSON_DOCUMENT
+from crdtmesh.crdts.json.json_edits import find, steps_of
+from crdtmesh.crdts.json.json_tree import Node
 from crdtmesh.crdts.removals import empties
 from crdtmesh.replication.kernel import Kernel
 from crdtmesh.replication.offloaded_updates import OFFLOAD_OPERATIONS_MIN
@@ -17,6 +22,8 @@ from crdtmesh.replication.update import Part, Update
 # the document has far more parts, or filling it in batches would take quadratic time. This many take about 40 ms.
 _JSON_OPERATIONS_MAX: Final = 512
 _JSON_PARTS_PER_OPERATION: Final = 16
+# The most parts that a batch on the loop may remove in all, which takes about as long.
+_JSON_REMOVALS_MAX: Final = 8_000
 
 
 class OffloadPolicy:
@@ -44,6 +51,8 @@ class OffloadPolicy:
                 continue
             if not is_json or any(JSON_DOCUMENT.takes_long(entry.store, each) for each in operations):
                 return True
+            if sum(_count_removed(entry.store.root, each) for each in operations) > _JSON_REMOVALS_MAX:
+                return True
         return False
 
     def unmeasured(self, update: Update) -> list[OffloadedRow]:
@@ -62,3 +71,16 @@ class OffloadPolicy:
                 found.append(OffloadedRow(entry, shard.table))
                 found[-1].begin()
         return found
+
+
+def _count_removed(root: Node, operation: Operation) -> int:
+    """Returns how many parts of a JSON document an operation would delete or replace."""
+    if operation.name not in {"delete", "set", "update"} or not operation.arguments:
+        return 0
+    with suppress(InvalidOperation):  # it is raised again when the operation is applied
+        steps, fields = steps_of(operation.arguments[0]), operation.arguments[-1]
+        paths = [steps]
+        if operation.name == "update" and isinstance(fields, Mapping):
+            paths = [steps_of([*steps, key]) for key in fields]
+        return sum(node.weight for path in paths if (node := find(root, path)) is not None)
+    return 0

@@ -154,6 +154,17 @@ def test_batch_is_not_offloaded_if_its_document_is_far_larger(part_count, batch_
     assert is_offloaded == mesh["a"].replica.should_offload([(DOCUMENT, batch)])
 
 
+def test_batch_is_offloaded_if_its_operations_together_remove_much():
+    mesh = Mesh("a", options=APART)
+    mesh.update("a", DOCUMENT, Operation("set", ([], {str(number): tuple(range(100)) for number in range(100)})))
+    mesh.update("a", DOCUMENT, Operation("set", (["by"], "me")))
+    deletions = [Operation("delete", ([str(number)],)) for number in range(100)]
+    replacement = Operation("update", ([], {str(number): 0 for number in range(100)}))
+    malformed = [Operation("update", (7, 7)), Operation("update", (["0", 500], {"a": 1})), Operation("delete", ())]
+    for batch, is_offloaded in (deletions, True), ([replacement], True), (deletions[:70], False), (malformed, False):
+        assert is_offloaded == mesh["a"].replica.should_offload([(DOCUMENT, batch)])
+
+
 def test_large_update_without_effect_is_not_repeated_on_the_loop(monkeypatch: pytest.MonkeyPatch) -> None:
     mesh, first = Mesh("a"), EntryKey("shop", "first", "FWWRegister")
     mesh.update("a", first, Operation("set", ("mine",)))
