@@ -29,6 +29,12 @@ export class Admission {
   readonly #urgent = new Slots(IN_FLIGHT_MAX)
   readonly #bulk = BULK_LIMITS.map(([sizeMin, limit]) => ({ sizeMin, slots: new Slots(limit) }))
   #roundTrip = { ms: 0, at: 0 }
+  #isClosed = false
+
+  /** Fails the batches that wait for their turn. Sending one would open the connection again. */
+  close(): void {
+    this.#isClosed = true
+  }
 
   /**
    * Waits for a batch's turn, so that the end of a burst times out here, with a known outcome. Resolves to the function
@@ -43,6 +49,10 @@ export class Admission {
   async #hold(slots: Slots, timeoutMs: number, signal?: AbortSignal): Promise<() => void> {
     const since = performance.now()
     await slots.take(timeoutMs, signal)
+    if (this.#isClosed) {
+      slots.release()
+      throw notApplied('not_connected', 'the client was closed')
+    }
     const sentAt = performance.now()
     if (since + timeoutMs - sentAt <= Math.min(ROUND_TRIPS_LEFT_MIN * this.#roundTrip.ms, sentAt - since)) {
       slots.release()

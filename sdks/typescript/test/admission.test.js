@@ -19,6 +19,16 @@ test('large batches wait at a limit of their own, and fail unsent', async () => 
   await assert.rejects(turn(40_000, 2), { outcome: 'not_applied' })
 })
 
+test('batches that wait are not sent after the client has closed', async () => {
+  const admission = new Admission()
+  const turns = Array.from({ length: 10 }, () => admission.bulkTurn(State.method.updateMany, 40_000, 10_000))
+  const [end] = await Promise.all(turns.slice(0, 8))
+  admission.close()
+  end()
+  const unsent = { code: 'not_connected', outcome: 'not_applied' }
+  await Promise.all(turns.slice(8).map((turn) => assert.rejects(turn, unsent)))
+})
+
 test('locks, cancellations and long polls do not wait for a burst of other calls', async () => {
   const admission = new Admission()
   const take = (method, request) => admission.slotsFor(method, request)?.take(1)
