@@ -17,7 +17,8 @@ def test_fault_fits_the_code_once_and_changes_it(fault: Fault) -> None:
     spec = importlib.util.find_spec(fault.module)
     assert spec is not None
     assert spec.origin is not None
-    source = Path(spec.origin).read_text()
+    origin = Path(spec.origin)  # a compiled module has its source beside it
+    source = origin.with_name(origin.name.partition(".")[0] + ".py").read_text()
     assert 1 == source.count(fault.right)
     compile(source.replace(fault.right, fault.wrong), spec.origin, "exec")
     assert fault.right != fault.wrong

@@ -51,6 +51,7 @@ def updated(operations: list[Operation], kind: str = "UWMap") -> Any:
     return entry.value()
 
 
+@pytest.mark.stand_in
 def test_a_content_is_written_once_for_all_operations_of_an_update(monkeypatch: pytest.MonkeyPatch) -> None:
     written = counted(monkeypatch, map_uw, "encode_delta")
     value = updated([Operation("update", ("k", "ORSet", "add", number)) for number in range(200)])
@@ -59,6 +60,7 @@ def test_a_content_is_written_once_for_all_operations_of_an_update(monkeypatch: 
     assert 1 == len(written)
 
 
+@pytest.mark.stand_in
 @pytest.mark.parametrize("inner", ["ORMap", "RWMap", "UWMap"])
 @pytest.mark.parametrize("outer", ["ORMap", "RWMap", "UWMap"])
 def test_a_content_within_other_maps_is_written_once_for_all_operations_of_an_update(
@@ -74,6 +76,7 @@ def test_a_content_within_other_maps_is_written_once_for_all_operations_of_an_up
     assert 2 * (1 + [outer, inner].count("UWMap")) == len(written)
 
 
+@pytest.mark.stand_in
 def test_removing_other_keys_does_not_reencode_a_value(monkeypatch: pytest.MonkeyPatch) -> None:
     def add(key: str, number: int) -> Operation:
         return Operation("update", (key, "UWMap", "update", "l", "ORSet", "add", number))

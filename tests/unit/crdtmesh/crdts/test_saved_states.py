@@ -23,6 +23,7 @@ def test_state_above_the_default_limit_loads_with_a_raised_limit():
     assert saved == loaded
 
 
+@pytest.mark.stand_in
 def test_raised_limit_also_applies_to_the_positions_of_a_document(monkeypatch):
     monkeypatch.setattr(json_codec, "POSITIONS_BYTES_MAX", 100)
     saved, loaded = two_states(JSON_DOCUMENT)

@@ -21,6 +21,8 @@ from tests.unit.crdtmesh.runtime.durable.messages.durable_messages_helpers impor
 from tests.unit.crdtmesh.runtime.durable.messages.publishing_helpers import pair
 from tests.unit.crdtmesh.runtime.mesh import CALLER, SYSTEM, Node, definition, run
 
+pytestmark = pytest.mark.stand_in
+
 
 class Engine:
     """A fake engine that knows no template until its host has connected."""
@@ -46,7 +48,6 @@ class Engine:
         pass
 
 
-@pytest.mark.stand_in
 @pytest.mark.parametrize(("awaits_host", "looks"), [(True, 3), (False, 0)])
 async def test_instances_wait_only_for_a_starting_host(
     awaits_host: bool, looks: int, monkeypatch: pytest.MonkeyPatch

@@ -107,6 +107,7 @@ async def test_reply_to_an_update_omits_the_value_if_it_is_not_wanted(bench: Ben
     assert [(1, STATE_CHANGED, b"")] == bench.replies
 
 
+@pytest.mark.stand_in
 async def test_runtime_receives_state_changes_before_its_next_command(
     bench: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -222,6 +223,7 @@ async def test_waiting_for_a_finished_but_unreported_commit_needs_no_engine_pass
     assert turns == bench.engine.counters.turns
 
 
+@pytest.mark.stand_in
 async def test_commit_that_finishes_during_the_pass_that_starts_waiting_is_reported(bench: Bench) -> None:
     await take_push(bench)
     is_awaited = type(bench.engine.replica).awaits_disk
@@ -374,6 +376,7 @@ async def test_closed_engine_skips_a_pass_that_was_already_scheduled(bench: Benc
     assert turns == bench.engine.counters.turns
 
 
+@pytest.mark.stand_in
 @pytest.mark.parametrize("where", ["seal", "state_changed"])
 async def test_exception_in_a_core_stops_the_engine_and_is_reported_once(
     bench: Bench, monkeypatch: pytest.MonkeyPatch, where: str

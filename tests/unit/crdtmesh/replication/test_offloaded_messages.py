@@ -351,6 +351,7 @@ def test_small_push_that_empties_a_large_entry_is_joined_in_a_thread(monkeypatch
     assert mesh.agree()
 
 
+@pytest.mark.stand_in
 def test_pushes_are_joined_on_the_loop_if_too_many_are_waiting(monkeypatch: pytest.MonkeyPatch) -> None:
     mesh = Mesh("ab", options=APART)
     mesh.connect_all()

@@ -1,7 +1,5 @@
 """The runtime skips a replicated key that is malformed, instead of stopping the node."""
 
-from unittest import mock
-
 import pytest
 
 from crdtmesh.crdts.core.operations import Operation
@@ -48,7 +46,7 @@ def test_job_ends_although_a_version_has_a_malformed_ballot(label, is_final):
 @pytest.mark.parametrize("digits", ["0g", "abc", "é0"])
 def test_piped_result_with_a_malformed_owner_is_ignored(digits):
     node = Node()
-    results = piped_results.PipedResults(node.runtime._kernel, mock.Mock())
+    results = piped_results.PipedResults(node.runtime._kernel, node.runtime._scheduler.work)
     for owner, is_swept in [(digits, False), ("0a", True)]:
         key = STATE._replace(key=f"{STATE.key}{piped_results._MARK}{owner}-turn")
         store(node, key, [Operation("set", (b"result",))])

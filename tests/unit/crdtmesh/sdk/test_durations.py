@@ -117,7 +117,7 @@ async def test_calls_and_handles_take_every_format(minute):
 
 
 def test_no_signature_of_the_reference_has_a_duration_that_takes_only_numbers():
-    reference = (Path(crdtmesh.__file__).parents[1] / "docs/reference/python.md").read_text()
+    reference = (Path(__file__).parents[4] / "docs/reference/python.md").read_text()
     assert [] == re.findall(r"\b\w*(?:timeout|ttl|delay|wait|patience|every|backoff)\w*: float[^\n]*=", reference)
     assert "float | timedelta" not in reference
 

@@ -71,7 +71,13 @@ class Account:
 
 @contextmanager
 def counted(owner, name):
-    with mock.patch.object(owner, name, autospec=True, side_effect=getattr(owner, name)) as calls:
+    calls = mock.Mock(side_effect=getattr(owner, name))
+
+    def forward(*arguments, **options):
+        """Passes on `self`, which the `autospec` mock of a compiled method does not receive."""
+        return calls(*arguments, **options)
+
+    with mock.patch.object(owner, name, forward):
         yield calls
 
 

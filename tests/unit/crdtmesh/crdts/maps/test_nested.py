@@ -5,13 +5,15 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, ClassVar
 
+import pytest
+
 from crdtmesh.crdts.core.base import DataType, Delta, Touched
 from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.crdts.core.dots import ReplicaTable
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import encode
 from crdtmesh.crdts.counters.counter_pn import PN_COUNTER
-from crdtmesh.crdts.maps.map_counter import PNCounterMap
+from crdtmesh.crdts.maps.map_counter import PN_COUNTER_MAP, PNCounterMap
 from crdtmesh.crdts.maps.map_or import OR_MAP
 from crdtmesh.crdts.state import State
 
@@ -39,10 +41,9 @@ class CountedMap(PNCounterMap):
     inner: ClassVar[DataType[Any]] = COUNTED
 
 
-def two_with(keys: int) -> tuple[State[Any], State[Any]]:
+def two_with(keys: int, kind: PNCounterMap) -> tuple[State[Any], State[Any]]:
     """Returns two converged replicas of a map with this number of keys."""
     table = ReplicaTable()
-    kind = CountedMap()
     a, b = (State(kind, table, replica_id=bytes([number]) * 16) for number in (1, 2))
     for number in range(keys):
         a.apply(Operation("increment", (f"key {number}",)))
@@ -51,8 +52,9 @@ def two_with(keys: int) -> tuple[State[Any], State[Any]]:
     return a, b
 
 
+@pytest.mark.stand_in
 def test_update_of_a_key_visits_no_other_key() -> None:
-    a, b = two_with(500)
+    a, b = two_with(500, CountedMap())
     delta = a.apply(Operation("increment", ("key 7", 2)))
     assert delta is not None
     b.join(delta)
@@ -60,8 +62,9 @@ def test_update_of_a_key_visits_no_other_key() -> None:
     assert a == b
 
 
+@pytest.mark.stand_in
 def test_redelivered_update_joins_no_key() -> None:
-    a, b = two_with(20)
+    a, b = two_with(20, CountedMap())
     delta = a.apply(Operation("increment", ("key 7", 2)))
     assert delta is not None
     b.join(delta)
@@ -72,7 +75,7 @@ def test_redelivered_update_joins_no_key() -> None:
 
 
 def test_removal_is_found_under_a_key_that_the_delta_does_not_name() -> None:
-    a, b = two_with(20)
+    a, b = two_with(20, PN_COUNTER_MAP)
     delta = a.apply(Operation("remove", ("key 3",)))
     assert delta is not None
     assert not delta.store.keys
@@ -81,7 +84,7 @@ def test_removal_is_found_under_a_key_that_the_delta_does_not_name() -> None:
 
 
 def test_copy_of_a_large_map_copies_a_value_on_write() -> None:
-    a, _ = two_with(500)
+    a, _ = two_with(500, PN_COUNTER_MAP)
     store = a._store
     copied = a.data_type.copy(store)
     assert all(copied.keys[entry] is inner for entry, inner in store.keys.items())
@@ -102,8 +105,9 @@ def test_copy_of_a_map_shares_no_value_that_is_changed_by_reading() -> None:
     assert inner is not copied
 
 
+@pytest.mark.stand_in
 def test_removing_everything_visits_no_key() -> None:
-    a, b = two_with(500)
+    a, b = two_with(500, CountedMap())
     delta = a.apply(Operation("clear"))
     assert delta is not None
     b.join(delta)

@@ -131,6 +131,7 @@ async def test_withdrawal_pauses_if_the_disk_refuses_the_removal(monkeypatch: py
     assert ["a"] == attempts
 
 
+@pytest.mark.stand_in
 async def test_removal_starts_again_if_the_list_changes_while_it_awaits_its_acknowledgements(monkeypatch) -> None:
     nodes = await mesh(*"abcde")
     own, requests = removals_at("a", nodes["a"]), nodes["a"].requests

@@ -218,6 +218,7 @@ def test_run_that_version_0_3_0_has_folded_is_sealed_at_the_upgrade() -> None:
     assert ["a"] == list(mesh.refused)
 
 
+@pytest.mark.stand_in
 def test_conflict_that_was_merged_without_a_check_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     mesh = mesh_of("ab")
     original = original_after_a_stand_in(mesh, LAG)

@@ -159,6 +159,7 @@ def test_two_types_under_one_key_are_coalesced_separately() -> None:
     assert [3, 3] == mesh.values(EntryKey("shop", "milk", "PNCounter"))
 
 
+@pytest.mark.stand_in
 def test_event_larger_than_a_frame_is_encoded_once(monkeypatch: pytest.MonkeyPatch) -> None:
     mesh = connected()
     encoded: list[int] = []

@@ -49,6 +49,7 @@ def test_transfer_continues_after_a_lost_message(kind, skipped):
     assert not mesh.rejections("b")
 
 
+@pytest.mark.stand_in
 def test_lost_large_chunk_is_sent_again_after_the_time_for_decoding_it(monkeypatch):
     mesh = trimmed()
     with monkeypatch.context() as first_chunk:

@@ -91,6 +91,7 @@ def removed_meanwhile():
     return set(mesh.value("b", EXTENDED[0]))
 
 
+@pytest.mark.stand_in
 def test_removal_of_an_element_that_is_still_to_arrive_is_respected(monkeypatch):
     assert {"old"} == removed_meanwhile()
 

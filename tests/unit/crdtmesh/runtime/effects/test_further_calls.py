@@ -171,6 +171,7 @@ def test_projections_large_pipes_are_all_retried_although_they_do_not_fit_into_i
     assert FIRST not in [event.actor for event in chain.node.events if isinstance(event, OneWayCallFailed)]
 
 
+@pytest.mark.stand_in
 def test_failure_of_a_projections_route_that_is_too_large_to_store_is_reported(monkeypatch):
     monkeypatch.setattr(outbox_calls, "EVENT_ROUTE_BYTES_MAX", -1)
     chain = Chain(Origin.EVENT, "pipe", "a")

@@ -355,6 +355,7 @@ def test_busy_queue_does_not_displace_a_pending_route(node, host):
     assert VAULT == succeed(host).actor
 
 
+@pytest.mark.stand_in
 def test_new_task_waits_instead_of_displacing_the_pin_of_a_pending_route(node, host, monkeypatch):
     monkeypatch.setattr(task_pins, "PINS_MAX", 2)
     for _ in range(2):

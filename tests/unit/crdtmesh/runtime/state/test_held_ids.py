@@ -85,6 +85,7 @@ def small_list(monkeypatch):
     monkeypatch.setattr(held_ids, "_LONG_JOB_HOLDS", 5)
 
 
+@pytest.mark.stand_in
 @pytest.mark.parametrize("other_count", [1, 20])
 def test_jobs_neither_displace_other_work_nor_put_it_in_doubt(other_count, small_list):
     lineage = with_holds(Lineage(), [OWNER] * other_count, IdSource.NESTED)
@@ -97,6 +98,7 @@ def test_jobs_neither_displace_other_work_nor_put_it_in_doubt(other_count, small
     assert 20 + 1 == len(split_held(lineage.operations)[0].owners())  # with the divider
 
 
+@pytest.mark.stand_in
 def test_other_work_takes_the_room_of_jobs(small_list):
     lineage = with_holds(with_holds(Lineage(), map(job, range(20))), [OWNER] * 20, IdSource.NESTED)
 
@@ -105,6 +107,7 @@ def test_other_work_takes_the_room_of_jobs(small_list):
     assert not lineage.holds("19", job(19))
 
 
+@pytest.mark.stand_in
 def test_long_jobs_lose_their_oldest_holds_first_and_without_doubt(small_list):
     lineage = with_holds(Lineage(), [job(0), *[job(1), job(2)] * 30, job(3)])
 

@@ -31,5 +31,11 @@ def test_live_copy_and_actor_list_in_a_lifespan_do_not_wait_for_the_host():
         await cluster.client("n1").actors()
         assert 1 == awaited.call_count
 
-    with mock.patch.object(SpawnApi, "host_awaited", autospec=True, side_effect=SpawnApi.host_awaited) as awaited:
+    awaited = mock.Mock(side_effect=SpawnApi.host_awaited)
+
+    def forward(*arguments, **options):
+        """Passes on `self`, which the `autospec` mock of a compiled method does not receive."""
+        return awaited(*arguments, **options)
+
+    with mock.patch.object(SpawnApi, "host_awaited", forward):
         simulate(scenario, system)

@@ -9,7 +9,7 @@ from crdtmesh.common.call_metadata import CHECK_EVENTS_ACTION, UPCAST_ACTION
 from crdtmesh.edge.grpc_api.actors import history, projections
 from crdtmesh.engine.ports import CommitLost
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
-from tests.unit.crdtmesh.runtime.mesh import ECHO, Node, definition, link
+from tests.unit.crdtmesh.runtime.mesh import ECHO, STOCK_KEY, Node, definition, link
 
 
 @pytest.mark.parametrize("error", [CommitLost, asyncio.CancelledError])
@@ -17,7 +17,7 @@ async def test_watch_is_closed_if_the_first_read_does_not_finish(monkeypatch, er
     monkeypatch.setattr(history, "_confirmed", AsyncMock(side_effect=error))
     engine = Mock()
     with pytest.raises(error):
-        await history._awaited(engine, Mock(), Mock(), actors_pb2.HistoryRequest(wait_ms=1_000), 10, 1_000)
+        await history._awaited(engine, Mock(), STOCK_KEY, actors_pb2.HistoryRequest(wait_ms=1_000), 10, 1_000)
     engine.watches.open.return_value.close.assert_called_once_with()
 
 

@@ -22,6 +22,7 @@ from crdtmesh.edge.grpc_api.server.call_guard import GuardedServer
 from crdtmesh.edge.grpc_api.server.multiplex import APART_CALLS_MIN, IN_FLIGHT_MAX, PIECE_BYTES_MAX, _UnaryStream
 from crdtmesh.edge.grpc_api.server.server import GrpcServer, Service
 from crdtmesh.runtime.errors import ErrorCode, Outcome
+from crdtmesh.runtime.records.queue_times import QueueStats
 from crdtmesh.sdk.errors import (
     CallError,
     CallTimeout,
@@ -365,7 +366,7 @@ async def test_client_that_disconnects_before_the_first_message_leaves_no_caller
     context = Mock(invocation_metadata=tuple, write=AsyncMock(side_effect=asyncio.CancelledError))
     states = Mock()
     with pytest.raises(asyncio.CancelledError):
-        await _UnaryStream(Mock(), context, lambda _: states, Mock()).run(Mock())
+        await _UnaryStream(Mock(), context, lambda _: states, QueueStats()).run(Mock())
     states.close.assert_called_once_with()
 
 

@@ -26,6 +26,7 @@ SEAT = EntryKey("shops", "seat", "LWWRegister")
 LIST = EntryKey("shops", "list", "ORSet")
 
 
+@pytest.mark.stand_in
 async def test_update_with_an_unknown_outcome_returns_a_token(monkeypatch: pytest.MonkeyPatch) -> None:
     a = (await mesh(*"abc"))["a"]
     pending = PendingCalls(a)

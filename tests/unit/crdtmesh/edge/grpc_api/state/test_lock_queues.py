@@ -104,6 +104,7 @@ def test_contended_turn_takes_two_requests_and_leaves_the_lock_no_idle_time(run:
     run(story)
 
 
+@pytest.mark.stand_in
 def test_release_and_next_acquisition_share_a_commit(run: Run) -> None:
     async def story(mesh: LockNode) -> None:
         async with mesh.lock():

@@ -26,7 +26,8 @@ def written_one_by_one(promises):
     for number in (5, 0, len(promises)):
         writer.integer(number)
     for name, ballot in promises:
-        writer.binary(name)
+        write = writer.text if isinstance(name, str) else writer.binary
+        write(name)
         writer.binary(ballot)
     return writer.finish()
 

@@ -11,6 +11,8 @@ from crdtmesh.replication.options import SECOND_NS, ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey
 from tests.unit.crdtmesh.replication.mesh import STOCK, Mesh, add, increment, remove
 
+pytestmark = pytest.mark.stand_in
+
 LATER = EntryKey("shop", "list", "ORSet.2")
 
 

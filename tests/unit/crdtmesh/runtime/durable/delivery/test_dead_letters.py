@@ -106,6 +106,7 @@ def test_dead_letters_survive_a_restart_and_expire_after_a_week() -> None:
     assert [] == list(dead_letters.DeadLetters(node.replica))
 
 
+@pytest.mark.stand_in
 def test_oldest_dead_letter_is_dropped_at_the_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(dead_letters, "COUNT_MAX", 2)
     node = Node()

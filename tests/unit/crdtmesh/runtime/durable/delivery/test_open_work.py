@@ -46,6 +46,7 @@ def test_write_costs_no_more_with_dead_letters_and_waiting_tasks(dead_count, wai
     assert function_calls_of_routes(dead_count, waiting_count) < 1.05 * function_calls_of_routes(0, 0)
 
 
+@pytest.mark.stand_in
 def test_all_work_counts_as_open_until_the_index_is_built_after_a_start(monkeypatch):
     monkeypatch.setattr(open_work, "SLICE", 1)
     mesh = RetryMesh(STATELESS)

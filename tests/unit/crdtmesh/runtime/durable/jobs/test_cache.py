@@ -12,7 +12,7 @@ from tests.unit.crdtmesh.runtime.durable.jobs.cluster import Cluster
 def check(cluster):
     for node in cluster.nodes.values():
         jobs = node.runtime.jobs
-        fresh = JobStore(jobs._kernel, None, None)
+        fresh = JobStore(jobs._kernel, None, node.runtime.finished_tasks)
         record = fresh.find("j1")
         assert record == jobs._store.find("j1")
         if record is not None:

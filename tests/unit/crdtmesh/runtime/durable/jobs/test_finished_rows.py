@@ -16,12 +16,12 @@ def loaded(node):
     for shard in node.replica._systems:
         for number in shard.entries.numbers():
             shard.entries.numbered(number)
-    expected = JobStore(node.runtime.jobs._kernel, None, None)
+    expected = JobStore(node.runtime.jobs._kernel, None, node.runtime.finished_tasks)
     backlog = expected.load()
     for shard in node.replica._systems:
         for entry in list(shard.entries):
             shard.entries.repack(entry)
-    store = JobStore(node.runtime.jobs._kernel, None, None)
+    store = JobStore(node.runtime.jobs._kernel, None, node.runtime.finished_tasks)
     assert backlog == store.load()
     assert expected._sizes == store._sizes
     assert expected.results_bytes == store.results_bytes

@@ -13,6 +13,7 @@ def versions(cluster, name="a", job="j1"):
     return cluster[name].replica.read(key_of(job)).value()
 
 
+@pytest.mark.stand_in
 @pytest.mark.parametrize("has_host", [True, False])
 def test_one_event_stores_the_same_record_as_the_queue_does_with_two(monkeypatch, has_host):
     def submit():
@@ -41,6 +42,7 @@ def test_first_attempt_is_counted_after_a_crash_of_the_node():
     assert 2 == cluster.job("a").attempt
 
 
+@pytest.mark.stand_in
 def test_job_whose_turn_is_not_admitted_waits_without_an_attempt(monkeypatch):
     cluster = Cluster("a")
     with monkeypatch.context() as patch:

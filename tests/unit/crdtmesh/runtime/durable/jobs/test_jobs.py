@@ -345,6 +345,7 @@ def test_legacy_job_without_its_call_counts_as_dropped() -> None:
     assert "an operator has dropped the job" == job(node).failure.message
 
 
+@pytest.mark.stand_in
 def test_submissions_are_refused_when_stored_results_reach_their_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(submissions, "ANSWERS_BYTES_MAX", 1_000)
     node, host = node_with_host()

@@ -237,6 +237,7 @@ def test_reply_action_gets_the_result_or_final_failure_of_each_subscriber() -> N
     assert "no paper" in extra.metadata[FAILURE_METADATA]
 
 
+@pytest.mark.stand_in
 @pytest.mark.parametrize("source", [STOCK, ECHO, TILL])
 @pytest.mark.parametrize(("limit", "value"), [("COUNT_MAX", 3), ("SIZE_BYTES_MAX", 3_500)])
 def test_full_backlog_refuses_the_message_for_all_subscribers(monkeypatch, source, limit, value):

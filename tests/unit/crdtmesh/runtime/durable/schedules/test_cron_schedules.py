@@ -307,6 +307,7 @@ def test_schedule_of_a_stopped_actor_stays_removed():
     assert (0, []) == (ticks(host), list(node.runtime.crons))
 
 
+@pytest.mark.stand_in
 @pytest.mark.parametrize("is_deleted", [False, True])
 def test_failed_removal_of_a_declared_schedule_is_retried(monkeypatch, is_deleted):
     node, instance = agreeing(), REPORT._replace(name="mary", parent="report")

@@ -1,5 +1,7 @@
 """The records of finished tasks are indexed and swept in slices. `tests/kinds` tests their rules."""
 
+import pytest
+
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.durable.tasks import finished_tasks
@@ -9,6 +11,7 @@ from tests.unit.crdtmesh.runtime.durable.messages.durable_messages_helpers impor
 from tests.unit.crdtmesh.runtime.mesh import ECHO, SYSTEM, definition
 
 
+@pytest.mark.stand_in
 def test_many_records_are_indexed_before_a_task_starts_and_never_all_at_once(monkeypatch):
     monkeypatch.setattr(finished_tasks, "SLICE", 2)
     node = keeping()

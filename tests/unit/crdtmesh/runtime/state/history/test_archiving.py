@@ -30,6 +30,7 @@ def read(node, tail, monkeypatch):
     return [(place, int(event.name)) for place, event in page.events]
 
 
+@pytest.mark.stand_in
 @pytest.mark.parametrize("is_pipelined", [False, True], ids=["same write", "next write"])
 @pytest.mark.parametrize("cut", [5, 40, BLOCK - 5])
 def test_history_is_whole_if_a_failover_loses_a_truncation(cut, is_pipelined, monkeypatch):
@@ -48,6 +49,7 @@ def test_history_is_whole_if_a_failover_loses_a_truncation(cut, is_pipelined, mo
     assert whole == read(node, write(node, successor, adopted), monkeypatch)
 
 
+@pytest.mark.stand_in
 @pytest.mark.parametrize(("cut", "last"), [(5, PART + 1), (5, BLOCK + 1), (40, BLOCK + 1)])
 def test_reader_waits_if_truncated_events_arrive_before_the_truncated_state(cut, last, monkeypatch):
     node, progress = Node(), ArchiveProgress(1)

@@ -263,6 +263,7 @@ def test_number_of_waiting_routes_does_not_stop_a_stateless_actor(origin, monkey
     assert {FIRST: 4, PRINTER: 1} == mesh.ran
 
 
+@pytest.mark.stand_in
 @pytest.mark.parametrize(("origin", "first"), WORK_KINDS[:4])
 def test_further_work_waits_before_its_handler_when_too_many_routes_wait(origin, first, monkeypatch):
     if first == STATELESS:
@@ -343,6 +344,7 @@ def test_route_in_doubt_runs_at_a_busy_target_that_has_not_applied_it(first, sma
     assert mesh.is_finished()
 
 
+@pytest.mark.stand_in
 @pytest.mark.parametrize(("origin", "first"), [*WORK_KINDS, ("remote", SINGLE_WRITER), ("remote", STATELESS)])
 def test_displaced_route_becomes_a_dead_letter_that_only_a_forced_retry_runs(origin, first, small_windows):
     mesh = RetryMesh(first)
@@ -365,6 +367,7 @@ def test_displaced_route_becomes_a_dead_letter_that_only_a_forced_retry_runs(ori
     assert mesh.is_finished()
 
 
+@pytest.mark.stand_in
 @pytest.mark.parametrize("origin", ["call", "message", "job"])
 @pytest.mark.parametrize("failure", ["jam", HANG])
 def test_displaced_route_of_a_stateless_actor_is_not_applied_again_after_a_restart(origin, failure, small_windows):
@@ -384,6 +387,7 @@ def test_displaced_route_of_a_stateless_actor_is_not_applied_again_after_a_resta
     assert "--force" in letter.reason
 
 
+@pytest.mark.stand_in
 def test_job_whose_second_route_waited_is_not_applied_again_after_a_restart(small_windows):
     mesh = RetryMesh(STATELESS)
     mesh.lose_printer()
@@ -441,6 +445,7 @@ def test_clients_retry_at_a_busy_target_is_unknown_only_if_an_attempt_may_have_b
         assert WORK == node.reply(retry).payload
 
 
+@pytest.mark.stand_in
 def test_pins_of_dead_letters_do_not_hold_up_new_tasks_and_a_displaced_one_needs_force(monkeypatch):
     monkeypatch.setattr(task_pins, "PINS_MAX", 4)
     mesh = RetryMesh(SINGLE_WRITER, "write")

@@ -38,6 +38,7 @@ def test_stop_of_an_actor_does_not_wait_for_its_stream_which_still_ends_with_the
     assert open_streams.ENDED == node.failure(idle).message
 
 
+@pytest.mark.stand_in
 def test_only_new_streams_are_refused_at_the_limit(monkeypatch):
     monkeypatch.setattr(open_streams, "STEPS_MAX", 1)
     node = Node()
