@@ -375,6 +375,7 @@ def test_maps_nested_beyond_the_cap_are_refused() -> None:
             deltas.decode_delta(registry.get(name), _message(*ONE, *deep), ReplicaTable())
 
 
+@pytest.mark.stand_in
 def test_positions_that_share_more_than_their_bytes_warrant_are_refused(monkeypatch: pytest.MonkeyPatch) -> None:
     items = (*TWO, *LIST, 2, 3, 0, P0, 0, 7, 1, 3, 4, P1[4:], 1, 0, 1)
     deltas.decode_delta(registry.get("JsonDocument"), _message(*items), ReplicaTable())
