@@ -107,6 +107,7 @@ def test_join_with_a_delta_of_another_shape_says_so_and_changes_nothing() -> Non
     assert before == held.encode()
 
 
+@pytest.mark.stand_in  # compiled code refuses the text itself, with its own message
 def test_replica_id_that_is_text_says_how_to_make_bytes() -> None:
     replica_id: Any = "a" * 16
     with pytest.raises(TypeError, match="encode it, or call"):
