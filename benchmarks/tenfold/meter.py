@@ -71,7 +71,7 @@ class Run:
 
     @contextlib.asynccontextmanager
     async def deleting_row(self, name: str, operations: int = 0) -> AsyncIterator[None]:
-        """Like `row`, and waits for the removal of what the block deleted. Otherwise only a long run would include it."""
+        """Like `row`, and waits for the removal of what the block deleted, which only a long run would include."""
         async with self.row(name, operations):
             yield
             await asyncio.sleep(_REMOVAL_S)
