@@ -20,7 +20,7 @@ from crdtmesh.edge.grpc_api.state.large_updates import LargeUpdates
 from crdtmesh.edge.unary_calls import PendingCalls
 from crdtmesh.engine.engine import Engine
 from crdtmesh.persistence.base import Record
-from crdtmesh.replication.options import ReplicationOptions
+from crdtmesh.replication.options import OFFLOAD_BYTES_MIN, ReplicationOptions
 from crdtmesh.replication.replica import Replica
 from crdtmesh.runtime.options import RuntimeOptions
 from crdtmesh.runtime.placement.placement import Placement
@@ -65,7 +65,7 @@ class Node:
             if not self.is_slow:
                 asyncio.get_running_loop().call_soon(self.finish)
 
-        options = ReplicationOptions()
+        options = ReplicationOptions(offload_bytes_min=OFFLOAD_BYTES_MIN)
         replica = after_load(
             Replica(options, node="a", replica_id=bytes(16), rng=random.Random(1), now_ns=0, wall_ms=1)
         )
@@ -296,6 +296,18 @@ async def test_large_update_is_not_decoded_while_it_waits(node: Node, monkeypatc
     assert 1 == decode.call_count
     assert (await first).response
     assert (await second).response
+
+
+async def test_batch_for_a_far_larger_document_is_not_computed_on_a_copy(node: Node, monkeypatch) -> None:
+    await node.answered(asked("set", ["old"], {str(each): each for each in range(2_000)}, kind="JsonDocument"))
+    await node.answered(asked("set", ["by"], "me", kind="JsonDocument"))
+    batch = asked("clear", kind="JsonDocument")
+    batch.mutations.CopyFrom(values.mutations_from_operations([Operation("set", ([str(n)], n)) for n in range(100)]))
+    precompute = Mock(wraps=node.engine.requests.precompute)
+    monkeypatch.setattr(node.engine.requests, "precompute", precompute)
+
+    assert (await node.answered(batch)).response
+    assert 0 == precompute.call_count
 
 
 async def test_open_stream_follows_a_new_alias(node: Node) -> None:
