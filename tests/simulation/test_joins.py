@@ -67,3 +67,20 @@ def test_founder_that_has_withdrawn_as_a_voter_has_the_state_of_later_members() 
         founder = story.cluster.nodes["n3"]
         assert {"n1", "n2"} == founder.all_voters()
         assert founder.replica.bootstrap.has_state_of({"n2"})
+
+
+@pytest.mark.parametrize("expected_nodes", [0, 3])
+def test_new_node_finishes_its_join_with_a_peer_that_was_new_when_they_linked(expected_nodes) -> None:
+    with open_join(1, 4, non_voters=1, expected_nodes=expected_nodes) as story:
+        cluster = story.cluster
+        story.begin("n1", "n2")
+        to_founders = [path for name in ("n1", "n2") for path in (("n4", name), (name, "n4"))]
+        story.start("n3", "n4")
+        story.await_part("n4")
+        cluster.network.cut(to_founders)
+        story.callers.clear()
+        story.wait_for(lambda: story.share("n4") == 1, "n4 does not get the orders from n3")
+        story.run.advance(30)
+        assert not cluster.nodes["n4"].replica.first_fetch.is_active
+        assert not cluster.nodes["n4"].node._bootstrapper.lacks_state
+        assert [] == story.violations

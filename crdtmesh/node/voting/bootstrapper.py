@@ -86,6 +86,7 @@ class Bootstrapper:
         reopen: closes the link to one peer and dials again.
         greeted: called with the status in the hello of each accepted link.
         awaits_members: returns whether this node is fetching from a mesh, or has peers that are.
+        has_copy: returns whether this node has finished its transfer of a mesh's state.
         invitation: the invitation with which this node joined, if any.
         store: remembers the members that this node has met.
         search_s: how long to search for peers; 0 if there is no way to find any.
@@ -106,6 +107,7 @@ class Bootstrapper:
         reopen: Callable[[str], None] = lambda _: None,
         greeted: Callable[[str, BootstrapStatus], None] = lambda _peer, _status: None,
         awaits_members: Callable[[], bool] = bool,
+        has_copy: Callable[[], bool] = bool,
         invitation: Invitation | None = None,
         store: FileStore | None = None,
         search_s: float = DISCOVERY_WAIT_S,
@@ -122,6 +124,7 @@ class Bootstrapper:
         self._reopen = reopen
         self._greeted = greeted
         self._awaits_members = awaits_members
+        self._has_copy = has_copy
         self._invitation = invitation or Invitation()
         self._search_s = search_s
         self._is_empty = is_empty
@@ -258,7 +261,7 @@ class Bootstrapper:
         because the first node of a mesh must finish starting before its peers exist.
         """
         if self._lacks_state:
-            self._lacks_state = not self._bootstrap.has_state_of(self._members.names)
+            self._lacks_state = not self._has_state_of(self._members.names)
         return self._lacks_state
 
     @property
@@ -272,7 +275,7 @@ class Bootstrapper:
         if self._bootstrap.is_sole_voter and not self._invitation.by:
             return False
         members = self._members.names | {peer for peer, theirs in self._linked.items() if not theirs.is_new}
-        return bool(self._invitation.by or members or self._voters) and not self._bootstrap.has_state_of(members)
+        return bool(self._invitation.by or members or self._voters) and not self._has_state_of(members)
 
     async def wait_for_state(self, *, is_stopping: Callable[[], bool]) -> None:
         """Waits until `awaits_state` is false or the node is stopping."""
@@ -355,6 +358,14 @@ class Bootstrapper:
         if self._fetch.is_active and self._bootstrap.may_lack_list_of(self._members.names):
             return INVITED if self._invitation.by else NEW
         return self.status
+
+    def _has_state_of(self, members: frozenset[str]) -> bool:
+        """Returns whether this node has caught up with one of these members, or with a voter that had their state.
+
+        A hello is not renewed when its sender joins. So if the members are gone, the transfer can end with a voter
+        whose hello still says that it is new.
+        """
+        return self._bootstrap.has_state_of(members.union(self._voters) if members and self._has_copy() else members)
 
     def _registration_of(self, voter: str) -> str:
         return _HOLDS + self._engine.replica.voter_list().registrations[voter].hex()
