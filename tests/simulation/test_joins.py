@@ -81,6 +81,6 @@ def test_new_node_finishes_its_join_with_a_peer_that_was_new_when_they_linked(ex
         story.callers.clear()
         story.wait_for(lambda: story.share("n4") == 1, "n4 does not get the orders from n3")
         story.run.advance(30)
+        assert cluster.nodes["n4"].passes_readiness
         assert not cluster.nodes["n4"].replica.first_fetch.is_active
-        assert not cluster.nodes["n4"].node._bootstrapper.lacks_state
         assert [] == story.violations
