@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from crdtmesh.sdk import Client, Operation
+from crdtmesh.sdk import Client
 from crdtmesh.testing import simulated
 from crdtmesh.trial.local_node import LocalNode
 from examples.shop import actors
@@ -30,6 +30,18 @@ RELEASES = (
     "31a89ece",
     PREVIOUS,
 )
+# It runs with the release's own SDK, because today's refuses a node that is older than the previous release.
+FILL = """
+import asyncio, sys
+from crdtmesh.crdts import Operation
+from crdtmesh.sdk import Client
+
+async def main():
+    async with Client(sys.argv[1]) as client:
+        await client.state.update("app", "stock", "BoundedCounter", Operation("increment", (5,)))
+
+asyncio.run(main())
+"""
 
 
 def crdtmesh(folder: Path, *arguments: str, **variables: str) -> None:
@@ -39,15 +51,14 @@ def crdtmesh(folder: Path, *arguments: str, **variables: str) -> None:
 
 
 def make_backup(folder: Path, fill, *arguments: str, **variables: str) -> Path:
-    """Starts a node, fills it, and backs it up while it runs."""
+    """Starts a node, passes its address to `fill`, and backs it up while it runs."""
 
     async def run() -> None:
         flags = ("--discovery", "none", *arguments)
         node = LocalNode(NODE, folder, cluster="rehearsed", arguments=flags, environment=variables)
         try:
             await node.start()
-            async with Client(node.grpc) as client:
-                await fill(client)
+            await fill(node.grpc)
             crdtmesh(folder, "backup", "night.backup", "--data-dir", NODE, "--cluster", "rehearsed", **variables)
         finally:
             await node.kill()
@@ -59,10 +70,11 @@ def make_backup(folder: Path, fill, *arguments: str, **variables: str) -> Path:
 
 
 def test_rehearsal_of_the_guide_books_a_waiting_sale(tmp_path: Path, monkeypatch) -> None:
-    async def fill(client: Client) -> None:
-        await Till(NODE, client).deliver("d1", "tea", 5)
-        sale = actors.Sale("s1", "tea", 350, "flaky", NODE, 0)
-        await client.send("shop", "tea", "sell", sale, parent="stock", delay="1d")
+    async def fill(address: str) -> None:
+        async with Client(address) as client:
+            await Till(NODE, client).deliver("d1", "tea", 5)
+            sale = actors.Sale("s1", "tea", 350, "flaky", NODE, 0)
+            await client.send("shop", "tea", "sell", sale, parent="stock", delay="1d")
 
     crdtmesh(tmp_path, "keys", "generate", "--storage", "storage.key")
     key = str(tmp_path / "storage.key")
@@ -83,10 +95,15 @@ def test_rehearsal_of_the_guide_books_a_waiting_sale(tmp_path: Path, monkeypatch
 @pytest.mark.skipif(not has_release(), reason="needs the git history")
 @pytest.mark.parametrize("release", RELEASES)
 def test_backup_of_an_earlier_release_starts_and_stays_unchanged(tmp_path: Path, release: str) -> None:
-    async def fill(client: Client) -> None:
-        await client.state.update("app", "stock", "BoundedCounter", Operation("increment", (5,)))
+    variables = unpack(tmp_path / "release", release)
 
-    file = make_backup(tmp_path, fill, **unpack(tmp_path / "release", release))
+    async def fill(address: str) -> None:
+        process = await asyncio.create_subprocess_exec(
+            sys.executable, "-c", FILL, address, cwd=tmp_path, env=os.environ | variables
+        )
+        assert 0 == await process.wait()
+
+    file = make_backup(tmp_path, fill, **variables)
     data, files = file.read_bytes(), set(tmp_path.iterdir())
 
     @simulated(system, backup=file, allow_network=True)

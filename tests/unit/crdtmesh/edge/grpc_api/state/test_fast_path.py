@@ -298,6 +298,7 @@ async def test_large_update_is_not_decoded_while_it_waits(node: Node, monkeypatc
     assert (await second).response
 
 
+@pytest.mark.stand_in
 async def test_batch_for_a_far_larger_document_is_not_computed_on_a_copy(node: Node, monkeypatch) -> None:
     await node.answered(asked("set", ["old"], {str(each): each for each in range(2_000)}, kind="JsonDocument"))
     await node.answered(asked("set", ["by"], "me", kind="JsonDocument"))
