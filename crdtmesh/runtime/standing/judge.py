@@ -119,8 +119,8 @@ class Judge:
             self._unanswered_ns = 0
         if is_caught_up:
             self.absence = Absence.NONE
-            if not facts.lacks_data:  # a new link renews no patience, or a flapping line would stop the node forever
-                self.renew_patience()
+        if self.has_caught_up:  # a new link renews no patience, or a flapping line would stop the node forever
+            self.renew_patience()
         self.cedes = self._unanswered_ns >= CEDE_AFTER_NS and facts.hears_majority and not is_caught_up
         self.standing = self.standing_for(facts)
 
@@ -179,6 +179,11 @@ class Judge:
         if rule is Rule.WAIT_IF_PATIENT:
             return Rule.WAIT if self._for_data.lasts(contact) else Rule.GO
         return rule
+
+    @property
+    def has_caught_up(self) -> bool:
+        """Whether this node has caught up with a majority and with all sources, although more links may be due."""
+        return self._facts.contact is Contact.CAUGHT_UP and not self._facts.lacks_data
 
     @property
     def holds_stored_work(self) -> bool:

@@ -99,6 +99,11 @@ class StandingView:
         return self.rule(basis) is Rule.GO
 
     @property
+    def has_caught_up(self) -> bool:
+        """See `Judge.has_caught_up`. It is as of the last `rule` that did not go at once."""
+        return self._judge.has_caught_up
+
+    @property
     def may_lack_deletions(self) -> bool:
         """Whether the directory is awaited for another reason than that a settled node's lease was unused."""
         if self.permits(Basis.DIRECTORY):
