@@ -18,7 +18,6 @@ from crdtmesh.runtime.liveness.liveness import Liveness
 from crdtmesh.runtime.liveness.witnesses import Witnesses
 from crdtmesh.runtime.messages import CallFailure, TaskGuard
 from crdtmesh.runtime.records.records import Activation
-from crdtmesh.runtime.routing.peer_requests import RequestKind
 from crdtmesh.runtime.standing.lease_view import LeaseView
 from crdtmesh.runtime.standing.rules import Absence
 from crdtmesh.runtime.turns.deduplication.pending_routes import PendingRoutes
@@ -149,13 +148,20 @@ def cancel_without_asking_the_owner(patch: Patch) -> None:
 def withhold_only_the_calls_that_have_arrived(patch: Patch) -> None:
     """Violates: a node that is asked to withhold a call does not start it when it arrives later."""
 
-    def ask_all(
-        self: CallCommands, kind: RequestKind, payload: str, done: Callable[[Sequence[ListedCall], int], None]
+    def withhold(
+        self: CallCommands,
+        system: str,
+        name: str,
+        expected: Sequence[str],
+        done: Callable[[Sequence[ListedCall], Sequence[str]], None],
     ) -> None:
-        original(self, kind, payload, lambda rows, peers: done(rows, 0))  # so no node seems to lack the call
+        if expected:  # the second request, which is for the peers that lacked the call, is not sent
+            done(self._withhold(system, name, expected), ())
+        else:
+            original(self, system, name, expected, done)
 
-    original = CallCommands._ask_all
-    patch.setattr(CallCommands, "_ask_all", ask_all)
+    original = CallCommands._withhold_everywhere
+    patch.setattr(CallCommands, "_withhold_everywhere", withhold)
 
 
 def count_no_attempt(patch: Patch) -> None:
