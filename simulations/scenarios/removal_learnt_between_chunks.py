@@ -6,16 +6,21 @@ is sent in a later chunk, without x. Its context must include the add's dot, whi
 Otherwise B keeps x, marks the removal as applied, and the replicas never converge.
 """
 
+from crdtmesh.replication.options import ReplicationOptions
 from simulations.scenarios.by_hand import ManualMesh
 
 # Four chunks of 192 KiB may be in flight; these need seven.
 LARGE = 64
 LARGE_BYTES = 20_000
 
+# A repair of many entries sends the small ones first, as rows. The set would then be sent before A learns of the
+# removal, so the threshold is above the number of entries.
+OPTIONS = ReplicationOptions(repair_rows_min=2 * LARGE)
+
 
 def run() -> list[str]:
     """Runs the scenario and returns its violations."""
-    mesh = ManualMesh("a", "b", "c")
+    mesh = ManualMesh("a", "b", "c", options=OPTIONS)
     for number in range(LARGE):
         # The hash tag puts these entries in the set's shard, because each shard is repaired separately.
         mesh.update("a", f"{{basket}}large-{number:02}", "LWWRegister", "set", "." * LARGE_BYTES)
