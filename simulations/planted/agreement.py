@@ -162,7 +162,7 @@ PLANTED: Sequence[Planted] = (
     Planted(lose_what_was_written_before_the_agreement, scenario="written_before_it_was_agreed"),
     Planted(read_what_a_majority_has, history=history, first=36),
     Planted(share_a_ballot, history=history),
-    Planted(show_the_latest_by_the_clock, history=history, first=40),
+    Planted(show_the_latest_by_the_clock, scenario="preempted_with_a_later_timestamp"),
     Planted(tell_what_was_only_found, history=history, first=36),
     Planted(watch_the_latest_by_the_clock, scenario="preempted_with_a_later_timestamp"),
     Planted(write_on_after_a_later_ballot, scenario="written_under_an_old_ballot"),
