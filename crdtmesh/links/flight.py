@@ -4,6 +4,10 @@ Requests share the connection with them, and wait behind all that is in the sock
 what the line has delivered within one *target* time, so a round trip takes about that long, whatever the line's speed.
 A ping follows each *step* of the window, and its pong acknowledges all that was written before it.
 
+Requests do not wait for the window, so a crowd of them can fill the line and shrink the window to its minimum. But a
+voter confirms a write only after its push has arrived. So while pushes wait, the window is at least as large as the
+requests in flight. That at most doubles the delay that the requests cause themselves.
+
 Used by `session` only.
 """
 
@@ -27,14 +31,25 @@ _STEP_BYTES_MAX: Final = 32 * 1024
 class Flight:
     """The window of one link. It doubles in each round trip below the target, and an idle link keeps it."""
 
-    __slots__ = ("_acknowledged", "_history", "_marked", "_marks", "_shortest_ns", "_written", "window_bytes")
+    __slots__ = (
+        "_acknowledged",
+        "_history",
+        "_marked",
+        "_marks",
+        "_requests",
+        "_requests_acknowledged",
+        "_shortest_ns",
+        "_written",
+        "window_bytes",
+    )
 
     def __init__(self) -> None:
         self.window_bytes = _FIRST_BYTES
         self._written = self._marked = self._acknowledged = 0
+        self._requests = self._requests_acknowledged = 0
         self._shortest_ns = 4 * TARGET_NS
-        # For each unanswered ping, its token, its time, and the bytes written before it.
-        self._marks: deque[tuple[int, int, int]] = deque()
+        # For each unanswered ping, its token, its time, and the paced bytes and requests' bytes written before it.
+        self._marks: deque[tuple[int, int, int, int]] = deque()
         # For each pong within the target time, its time, and the bytes acknowledged before it.
         self._history: deque[tuple[int, int]] = deque()
 
@@ -42,6 +57,11 @@ class Flight:
     def is_open(self) -> bool:
         """Whether more may be written. It is True if no pong is awaited, because nothing else would open the window."""
         return self._written - self._acknowledged < self.window_bytes or not self._marks
+
+    @property
+    def is_outweighed(self) -> bool:
+        """Whether more bytes of requests than paced bytes are in flight. Waiting pushes then open the window."""
+        return self._written - self._acknowledged < self._requests - self._requests_acknowledged
 
     @property
     def step_bytes(self) -> int:
@@ -59,8 +79,14 @@ class Flight:
         if self._written - self._marked < self.step_bytes:
             return False
         self._marked = self._written
-        self._marks.append((token, now_ns, self._written))
+        if not self._marks:  # no pong has covered the earlier requests, which may have arrived long ago
+            self._requests_acknowledged = self._requests
+        self._marks.append((token, now_ns, self._written, self._requests))
         return True
+
+    def wrote_requests(self, size_bytes: int) -> None:
+        """Records written messages that do not wait for the window."""
+        self._requests += size_bytes
 
     def answered(self, token: int, now_ns: int) -> None:
         """Handles a pong, which also answers all earlier pings."""
@@ -70,7 +96,7 @@ class Flight:
         if mark is None:
             return
         self._history.append((now_ns, self._acknowledged))
-        _, sent_ns, self._acknowledged = mark
+        _, sent_ns, self._acknowledged, self._requests_acknowledged = mark
         self._shortest_ns = min(self._shortest_ns, now_ns - sent_ns)
         target_ns = max(TARGET_NS, self._shortest_ns * 5 // 4)  # a satellite's round trip is no queue
         while self._history[0][0] < now_ns - target_ns:
