@@ -6,7 +6,7 @@ A ping follows each *step* of the window, and its pong acknowledges all that was
 
 Requests do not wait for the window, so a crowd of them can fill the line and shrink the window to its minimum. But a
 voter confirms a write only after its push has arrived. So while pushes wait, the window is at least as large as the
-requests in flight. That at most doubles the delay that the requests cause themselves.
+requests in flight, up to `_SHARE_BYTES_MAX`.
 
 Used by `session` only.
 """
@@ -26,6 +26,10 @@ _FRAGMENT_BYTES_MIN: Final = 1024
 
 _STEP_BYTES_MAX: Final = 32 * 1024
 """A window falls no lower than twice what one pong acknowledges. With larger steps, a large one would take minutes."""
+
+_SHARE_BYTES_MAX: Final = 16 * 1024
+"""The largest window that requests open. Without a limit, pushes would match each of their bytes, so a backlog beside
+requests that use over half of the line would make the delay grow without bound. Half of this value starves a crowd."""
 
 
 class Flight:
@@ -60,8 +64,8 @@ class Flight:
 
     @property
     def is_outweighed(self) -> bool:
-        """Whether more bytes of requests than paced bytes are in flight. Waiting pushes then open the window."""
-        return self._written - self._acknowledged < self._requests - self._requests_acknowledged
+        """Whether the paced bytes in flight are below the requests' share. Waiting pushes then open the window."""
+        return self._written - self._acknowledged < min(self._requests - self._requests_acknowledged, _SHARE_BYTES_MAX)
 
     @property
     def step_bytes(self) -> int:

@@ -23,7 +23,7 @@ def paced_messages_written(session: LinkSession, channel: Channel, *, requests: 
     return (before - session.queued_bytes(channel)) // (1024 + MESSAGE_OVERHEAD_BYTES)
 
 
-@pytest.mark.parametrize(("channel", "expected"), [(Channel.REPLICATION, 32), (Channel.BULK, 0)])
+@pytest.mark.parametrize(("channel", "expected"), [(Channel.REPLICATION, 4), (Channel.BULK, 0)])
 def test_pushes_but_not_bulk_data_keep_pace_with_requests(make_pair: MakePair, channel: Channel, expected: int) -> None:
     # A voter answers a write's request only once it has the push, so a crowd of requests must not starve pushes.
     session = make_pair().dialler
@@ -33,4 +33,15 @@ def test_pushes_but_not_bulk_data_keep_pace_with_requests(make_pair: MakePair, c
     assert 8 == paced_messages_written(session, channel, requests=0)  # the first window
 
     assert 0 == paced_messages_written(session, channel, requests=8)
-    assert expected == paced_messages_written(session, channel, requests=32)
+    assert expected == paced_messages_written(session, channel, requests=4)
+
+
+def test_requests_open_the_window_only_up_to_a_limit(make_pair: MakePair) -> None:
+    # Otherwise a backlog of pushes doubles the load of any requests, and overloads a slow line that could carry them.
+    session = make_pair().dialler
+    for _ in range(100):
+        assert session.send(Channel.REPLICATION, bytes(1024))
+    assert 8 == paced_messages_written(session, Channel.REPLICATION, requests=0)
+
+    assert 8 == paced_messages_written(session, Channel.REPLICATION, requests=64)
+    assert 0 == paced_messages_written(session, Channel.REPLICATION, requests=64)
