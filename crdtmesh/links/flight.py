@@ -5,8 +5,8 @@ what the line has delivered within one *target* time, so a round trip takes abou
 A ping follows each *step* of the window, and its pong acknowledges all that was written before it.
 
 Requests do not wait for the window, so a crowd of them can fill the line and shrink the window to its minimum. But a
-voter confirms a write only after its push has arrived. So while pushes wait, the window is at least as large as the
-requests in flight, up to `_SHARE_BYTES_MAX`.
+voter confirms a write only after its push has arrived. So while pushes wait behind a crowd, the window has a larger
+minimum.
 
 Used by `session` only.
 """
@@ -27,9 +27,12 @@ _FRAGMENT_BYTES_MIN: Final = 1024
 _STEP_BYTES_MAX: Final = 32 * 1024
 """A window falls no lower than twice what one pong acknowledges. With larger steps, a large one would take minutes."""
 
-_SHARE_BYTES_MAX: Final = 16 * 1024
-"""The largest window that requests open. Without a limit, pushes would match each of their bytes, so a backlog beside
-requests that use over half of the line would make the delay grow without bound. Half of this value starves a crowd."""
+_CROWD_BYTES: Final = 24 * 1024
+"""More requests in flight are a crowd, beside which pushes get a window of this size.
+
+Requests that use 70 % of a line of 120 kbit/s stay below it. The window does not grow with the crowd, because pushes
+would then double the load, and the delay would grow without bound.
+"""
 
 
 class Flight:
@@ -64,8 +67,8 @@ class Flight:
 
     @property
     def is_outweighed(self) -> bool:
-        """Whether the paced bytes in flight are below the requests' share. Waiting pushes then open the window."""
-        return self._written - self._acknowledged < min(self._requests - self._requests_acknowledged, _SHARE_BYTES_MAX)
+        """Whether a crowd of requests is in flight, and few paced bytes. Waiting pushes then open the window."""
+        return self._written - self._acknowledged < _CROWD_BYTES < self._requests - self._requests_acknowledged
 
     @property
     def step_bytes(self) -> int:

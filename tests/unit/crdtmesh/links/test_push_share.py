@@ -23,8 +23,8 @@ def paced_messages_written(session: LinkSession, channel: Channel, *, requests: 
     return (before - session.queued_bytes(channel)) // (1024 + MESSAGE_OVERHEAD_BYTES)
 
 
-@pytest.mark.parametrize(("channel", "expected"), [(Channel.REPLICATION, 4), (Channel.BULK, 0)])
-def test_pushes_but_not_bulk_data_keep_pace_with_requests(make_pair: MakePair, channel: Channel, expected: int) -> None:
+@pytest.mark.parametrize(("channel", "expected"), [(Channel.REPLICATION, 16), (Channel.BULK, 0)])
+def test_pushes_but_not_bulk_data_pass_beside_a_crowd(make_pair: MakePair, channel: Channel, expected: int) -> None:
     # A voter answers a write's request only once it has the push, so a crowd of requests must not starve pushes.
     session = make_pair().dialler
     assert 0 == paced_messages_written(session, channel, requests=50)  # earlier requests earn nothing
@@ -32,8 +32,8 @@ def test_pushes_but_not_bulk_data_keep_pace_with_requests(make_pair: MakePair, c
         assert session.send(channel, bytes(1024))
     assert 8 == paced_messages_written(session, channel, requests=0)  # the first window
 
-    assert 0 == paced_messages_written(session, channel, requests=8)
-    assert expected == paced_messages_written(session, channel, requests=4)
+    assert 0 == paced_messages_written(session, channel, requests=24)
+    assert expected == paced_messages_written(session, channel, requests=1)
 
 
 def test_requests_open_the_window_only_up_to_a_limit(make_pair: MakePair) -> None:
@@ -43,5 +43,5 @@ def test_requests_open_the_window_only_up_to_a_limit(make_pair: MakePair) -> Non
         assert session.send(Channel.REPLICATION, bytes(1024))
     assert 8 == paced_messages_written(session, Channel.REPLICATION, requests=0)
 
-    assert 8 == paced_messages_written(session, Channel.REPLICATION, requests=64)
+    assert 16 == paced_messages_written(session, Channel.REPLICATION, requests=64)
     assert 0 == paced_messages_written(session, Channel.REPLICATION, requests=64)
