@@ -23,11 +23,13 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Final, NamedTuple
 
 import psutil  # type: ignore[import-untyped]
 
+from benchmarks.footprint.readings import figure
 from benchmarks.harness import Options, progress
 from benchmarks.load import announce
 from benchmarks.measures import Line
@@ -65,20 +67,7 @@ def run(children: Children, options: Options) -> Iterator[Line]:
     progress(f"large_mesh: starting {options.nodes} nodes")
     figures = children.server("large-mesh", command, timeout_s=FORMING_S_MAX + SETTLE_S + idle_s + 60).ready
     for case in filter(options.wants, CASES):
-        yield Line(
-            bench="large_mesh",
-            case=case,
-            base=None,
-            subject=f"crdtmesh up, one of {options.nodes}",
-            concurrency=options.nodes,
-            ratio=None,
-            base_rate=None,
-            subject_rate=figures[case],
-            server_cpu=None,
-            p50_ms=None,
-            p99_ms=None,
-            unit=_UNITS[case],
-        )
+        yield replace(figure(case, figures[case], _UNITS[case]), bench="large_mesh", concurrency=options.nodes)
 
 
 # --- inside the private namespaces, whose processes all end with this one

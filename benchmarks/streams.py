@@ -72,7 +72,7 @@ def run(children: Children, options: Options) -> Iterator[Line]:
             with Children(children.folder(name)) as own:
                 figures = asyncio.run(_measure(case, start(own, own.folder("").parent), options.keys))
             for label, value, unit in figures:
-                yield replace(figure(f"{case}/{name}: {label}", value, unit), bench="streams")
+                yield replace(figure(case, value, unit), bench="streams", subject=f"{name}: {label}")
 
 
 def _systems(*, with_peers: bool) -> dict[str, Any]:

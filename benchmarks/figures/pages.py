@@ -17,6 +17,7 @@ from benchmarks.beside_pekko.settings import OURS
 from benchmarks.figures import pekko_table
 from benchmarks.figures.numbers import number, rounded
 from benchmarks.figures.plan import COMPILED, PLAIN
+from benchmarks.figures.reading_tables import READING_TABLES
 from benchmarks.figures.results import Fields, Run
 from benchmarks.harness import FIXED_RATE
 
@@ -102,25 +103,6 @@ _PEKKO_SUMMARY: Final = (
 )
 # The comparison with Pekko publishes the figures of these operations, so their other cells have only a ratio.
 _RATIO_ONLY: Final = ("increments", "single_increment")
-_SIZING_ROWS: Final = {
-    "memory": "Resident memory, MB",
-    "disk": "Disk, MB",
-    "start": "Start, CPU seconds",
-    "join": "A joining node, CPU seconds",
-    "backup": "Backup, CPU seconds",
-    "failed calls": "Calls that fail during the join",
-    "stall of a join": "Longest stall of a ready node in the join, s",
-    "stall of the web UI": "Longest stall for the web UI, s",
-}
-# The step and the case of each column.
-_SIZING_COLUMNS: Final = {
-    "100,000 orders": ("volume", "orders"),
-    "The same, replacing a node": ("volume", "replacement"),
-    "Redis": ("volume", "redis_orders"),
-    "etcd": ("volume", "etcd_orders"),
-    "A million orders": ("large_volume", "orders"),
-    "Redis, a million": ("large_volume", "redis_orders"),
-}
 
 _LEVEL_FACTOR_MAX: Final = 1.1
 """Figures that differ by at most this factor are called level, because runs of the same code differ by more."""
@@ -155,7 +137,7 @@ def rendered(text: str, runs: Sequence[Run], rounds: Sequence[Round] = ()) -> st
         ),
         "summary": _table(("Measurement", "crdtmesh", "Best peer", "crdtmesh is"), summary),
         "pekko": f"{_table(pekko_table.heads(rounds), pekko_table.lines(rounds))}\n\n{pekko_table.notes(rounds)}",
-        "sizing": _table(("", *_SIZING_COLUMNS), _sizing(runs)),
+        **{name: _table(table.heads(), table.lines(runs)) for name, table in READING_TABLES.items()},
     }
     return _BLOCK.sub(lambda found: f"{found[1]}\n{blocks[found[2]]}\n\n", text)
 
@@ -250,17 +232,6 @@ def _jobs_summary(runs: Sequence[Run]) -> Sequence[str]:
         ours, theirs = (number(line[field]) + RATE.unit for field in (RATE.subject_field, RATE.base_field))
         return title, ours, f"{_peer(line)}: {theirs}", _verdict(_advantage(line, RATE))
     return title, ABSENT, "", ""
-
-
-def _sizing(runs: Sequence[Run]) -> Iterator[Sequence[str]]:
-    columns = [_readings(runs, step, case) for step, case in _SIZING_COLUMNS.values()]
-    for name, title in _SIZING_ROWS.items():
-        yield title, *(number(column[name]) if name in column else "" for column in columns)
-
-
-def _readings(runs: Sequence[Run], step: str, case: str) -> dict[str, float]:
-    lines = _lines([run for run in runs if run.step == step], case)
-    return {line["subject"]: line["subject_rate"] for line in lines}
 
 
 def _verdict(advantage: float) -> str:

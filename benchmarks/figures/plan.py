@@ -1,11 +1,11 @@
-"""The benchmarks that `make figures` runs, in order. Together they take about half an hour on two cores."""
+"""The benchmarks that `make figures` runs, in order. Together they take about 45 minutes on two cores."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
 from typing import Final
 
-from benchmarks import actor_calls, key_value, peers, shared_state, volume
+from benchmarks import actor_calls, key_value, large_mesh, peers, shared_state, volume
 
 COMPILED: Final = "compiled"
 PLAIN: Final = "plain"
@@ -23,7 +23,7 @@ class Step:
         cores: the kinds of cores that are measured.
         pairs: counted rounds.
         seconds: the length of a sample.
-        keys: the number of keys, for the benchmarks `scale` and `volume`.
+        keys: the number of keys, for the benchmarks `scale` and `volume`, or of readings for `streams`.
         is_offline: whether the step runs without a network (`benchmarks.offline`).
     """
 
@@ -41,7 +41,8 @@ class Step:
         """Returns the arguments of `python -m benchmarks`. A quick run only shows that the step works."""
         pairs, seconds, keys = (1, 0.2, 1_000) if is_quick else (self.pairs, self.seconds, self.keys)
         sizes = (f"--pairs={pairs}", f"--seconds={seconds}", f"--keys={keys}")
-        return [self.bench, *(f"--case={case}" for case in self.cases), *sizes, "--json"]
+        small = ("--instances=200", "--nodes=6") if is_quick else ()
+        return [self.bench, *(f"--case={case}" for case in self.cases), *sizes, *small, "--json"]
 
 
 def _actor_calls(name: str, module: str) -> Step:
@@ -91,4 +92,8 @@ STEPS: Final = (
     Step("scale", "scale", ("restart", "join"), pairs=1, seconds=0.6),
     Step("volume", "volume", volume.CASES, (*peers.REDIS, *peers.ETCD), keys=100_000),
     Step("large_volume", "volume", ("orders", "redis_orders"), peers.REDIS, keys=1_000_000),
+    Step("streams", "streams", ("bulk", "single"), (*peers.REDIS, *peers.NATS), (PLAIN,), keys=1_000_000),
+    Step("small_appends", "streams", ("polls",), cores=(PLAIN,)),
+    Step("bursts", "bursts", ("message", "timers", "expiry")),
+    Step("large_mesh", "large_mesh", large_mesh.CASES, (*peers.OFFLINE, *peers.LAN), seconds=2.0),
 )

@@ -8,6 +8,7 @@ import pytest
 from benchmarks.figures import __main__ as figures
 from benchmarks.figures import pages, results
 from benchmarks.figures.plan import STEPS, Step
+from benchmarks.figures.reading_tables import READING_TABLES
 from benchmarks.peers import Missing, Peer
 from benchmarks.processes import ROOT
 from tests.unit.benchmarks.figures_helpers import RUN
@@ -59,6 +60,15 @@ def test_sizing_table_shows_a_million_orders_beside_redis():
     assert "| Resident memory, MB |  |  |  |  | 1,200 | 600 |" in block("sizing", runs)
 
 
+def test_stream_table_shows_each_system_in_its_own_column():
+    lines = [
+        {"subject": f"{name}: disk of a node", "subject_rate": mb} for name, mb in (("nats", 80), ("crdtmesh", 12))
+    ]
+    runs = [dataclasses.replace(run_of("bulk", *lines), step="streams")]
+
+    assert "| Disk, MB | 12 |  | 80 |  |" in block("bulk_appends", runs)
+
+
 def test_large_state_is_shown_as_a_multiple_of_the_small_one():
     run = run_of("set", {"subject_rate": 1000}, {"concurrency": 1, "p50_ms": 3, "base_p50_ms": 2})
 
@@ -88,6 +98,12 @@ def test_every_comparison_on_the_pages_has_a_step():
     cases = {case for table in pages.TABLES.values() for case in table.titles}
 
     assert cases <= {case for step in STEPS for case in step.cases}
+
+
+def test_every_column_of_readings_has_a_step():
+    columns = {(column.step, column.case) for table in READING_TABLES.values() for column in table.columns.values()}
+
+    assert columns <= {(step.name, case) for step in STEPS for case in ("", *step.cases)}
 
 
 def test_old_peer_is_refused_with_its_remedy():
