@@ -86,6 +86,7 @@ READING_TABLES: Final = {
             "CPU time": "CPU time, s",
             "failed calls": "Calls that fail",
             "missed": "Instances that are missed",
+            "still listed": "Instances that have not expired",
         },
     ),
     "bulk_appends": ReadingTable(
