@@ -90,7 +90,7 @@ async def host_ready(call: Callable[[], Awaitable[object]]) -> None:
         while True:
             try:
                 await call()
-            except (NoHost, UnknownActor):
+            except NoHost, UnknownActor:
                 await asyncio.sleep(0.05)
             else:
                 return

@@ -13,7 +13,7 @@ from typing import Final
 from benchmarks.harness import progress
 
 _EXTRA: Final = "pip install '.[bench]'"
-_JDK: Final = "install a JDK of Java 17 or newer"
+_JDK: Final = "install a JDK of Java 25 or newer"
 _PROGRAMS: Final = "put it on PATH; benchmarks/README.md says how to get it"
 
 
@@ -88,7 +88,7 @@ RESTATE: Final = (
 OFFLINE: Final = (Peer("unshare", "install util-linux", "--version"),)
 LAN: Final = (Peer("nsenter", "install util-linux", "--version"), Peer("ip", "install iproute2", "-V"))
 PEKKO: Final = (
-    Peer("java", _JDK, "--version", (17,)),
-    Peer("javac", _JDK, "--version", (17,)),
-    Peer("mvn", "install Maven, which fetches Pekko", "--version"),
+    Peer("java", _JDK, "--version", (25,)),
+    Peer("javac", _JDK, "--version", (25,)),
+    Peer("mvn", "install Maven 3.10 or newer, which fetches Pekko", "--version", (3, 10)),
 )

@@ -224,7 +224,7 @@ class Agent:
         """
         return {} if self._seeker is None else self._seeker.contacts()
 
-    def events(self) -> "EventStream":
+    def events(self) -> EventStream:
         """Returns a single-reader stream of all later events. It ends when the agent is closed."""
         stream = EventStream(self._streams)
         self._streams[stream] = None

@@ -123,7 +123,7 @@ def read_bytes(body: Body, key: bytes, maximum: int) -> bytes:
     if isinstance(value, list):
         try:
             value = bytes(value)
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             raise DecodeError(RejectReason.MALFORMED, f"expected bytes in {key!r}, got {value!r:.64}") from None
     if not isinstance(value, bytes):
         raise DecodeError(RejectReason.MALFORMED, f"expected bytes in {key!r}, got {value!r:.64}")

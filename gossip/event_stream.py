@@ -17,7 +17,7 @@ class EventStream:
     state.
     """
 
-    def __init__(self, registry: dict["EventStream", None]) -> None:
+    def __init__(self, registry: dict[EventStream, None]) -> None:
         self._registry = registry
         self._events: collections.deque[Event] = collections.deque()
         self._ready = asyncio.Event()

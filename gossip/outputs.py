@@ -187,7 +187,7 @@ class Query:
     asker_name: NodeName
     relay_factor: int
     deadline_ns: int
-    responder: "Callable[[Query, bytes], None] | None" = field(default=None, compare=False, repr=False)
+    responder: Callable[[Query, bytes], None] | None = field(default=None, compare=False, repr=False)
 
     def respond(self, payload: bytes) -> None:
         """Sends a response, unless the deadline has passed. Works only on events that came from an `Agent`.

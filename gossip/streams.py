@@ -241,13 +241,13 @@ class _PlainReader:
             raise DecodeError(RejectReason.MALFORMED, "a compressed stream that ends early")
         return message
 
-    def _begin_table(self, header: Body, data: bytes) -> "_TableReader":
+    def _begin_table(self, header: Body, data: bytes) -> _TableReader:
         """Creates the reader for the entries, and passes it the part of the last chunk that follows the header."""
         count = read_uint(header, b"Nodes", STATES_MAX)
         at = self._unpacker.tell()
         return _TableReader(self._unpacker, self._known(), count=count, at=at, data=data[len(data) - self._fed + at :])
 
-    def _read_push_pull(self, header: Body, table: "_TableReader") -> PushPull | None:
+    def _read_push_pull(self, header: Body, table: _TableReader) -> PushPull | None:
         size = read_uint(header, b"UserStateLen", self._size_max)
         table.read()
         user_state = self._read_raw(size)

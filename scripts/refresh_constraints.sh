@@ -1,6 +1,5 @@
 #!/usr/bin/env bash
-# `make constraints`: pins the newest versions that pyproject.toml allows. Use the oldest supported Python, such as
-# Debian 12's 3.11.2, because some packages require a later patch release.
+# `make constraints`: pins the newest versions that pyproject.toml allows. Use the oldest supported Python.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 work=$(mktemp -d)

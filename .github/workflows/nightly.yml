@@ -16,7 +16,7 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.13"
+          python-version-file: .python-version
       - run: make setup PYTHON=python
       - name: An hour of simulator seeds that no earlier run has used
         run: |

@@ -17,7 +17,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        python: ["3.11", "3.12", "3.13", "3.14"]
+        python: ["3.14", "3.15"]
     runs-on: ubuntu-latest
     timeout-minutes: 30
     steps:
@@ -34,7 +34,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        python: ["3.11", "3.14"]
+        python: ["3.14", "3.15"]
     runs-on: macos-latest
     timeout-minutes: 30
     steps:
@@ -57,7 +57,7 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.14"
+          python-version: "3.15"
       - run: python -m pip install .
       - run: python -P -c "from crdtmesh.sdk import Client, Host, sync"
       - run: (crdtmesh status --timeout 10 2>&1 || true) | grep "start a node" # a refusal takes two seconds
@@ -66,7 +66,7 @@ jobs:
   all:
     runs-on: ubuntu-latest
     container:
-      image: python:3.11-bookworm
+      image: python:3.14-bookworm
       options: --init --privileged # tests create network namespaces
     timeout-minutes: 60
     steps:
@@ -79,7 +79,7 @@ jobs:
           go-version-file: sdks/go/go.mod
       - uses: actions/setup-node@v5
         with:
-          node-version: 22
+          node-version: 26
       - uses: mamba-org/setup-micromamba@v3
       - run: .ci/run
 
@@ -92,5 +92,5 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11"
+          python-version-file: .python-version
       - run: make test-long PYTHON=python

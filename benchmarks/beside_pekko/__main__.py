@@ -59,7 +59,7 @@ def main(arguments: Sequence[str]) -> int:
     except (peers.Missing, ChildFailed) as error:
         progress(f"the comparison with Pekko cannot run: {error}")
         return 1
-    except (asyncio.CancelledError, KeyboardInterrupt):
+    except asyncio.CancelledError, KeyboardInterrupt:
         progress("stopped; the same command resumes")
         return 1
     return 0

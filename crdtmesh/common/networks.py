@@ -107,7 +107,7 @@ def is_own_address(text: str) -> bool:
         with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET, socket.SOCK_DGRAM) as probe:
             probe.connect((host, PORT_MAX))  # only chooses a route, and sends nothing
             return bool(probe.getsockname()[0] == probe.getpeername()[0])
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
 
 

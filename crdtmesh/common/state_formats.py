@@ -159,7 +159,7 @@ def parse_format(text: str) -> StateFormat | None:
     try:
         declared = json.loads(text)
         return StateFormat(str(declared["url"]), declared["schema"])
-    except (AttributeError, LookupError, TypeError, ValueError, RecursionError):
+    except AttributeError, LookupError, TypeError, ValueError, RecursionError:
         return None
 
 

@@ -84,7 +84,7 @@ class Access(NamedTuple):
     def tls(self) -> ssl.SSLContext:
         """Returns a context that verifies the API server's chain and name, as kubectl does."""
         context = ssl.create_default_context(cafile=self.account / "ca.crt")
-        # From Python 3.13 the default rejects a CA without a key usage extension, which many clusters have.
+        # The default rejects a CA without a key usage extension, which many clusters have.
         context.verify_flags &= ~ssl.VERIFY_X509_STRICT
         return context
 

@@ -275,7 +275,7 @@ def _given_secret(system: ActorSystem, name: str, documents: Sequence[Json]) -> 
             plain = {key: str(value).encode() for key, value in fields.section("stringData").values.items()}
             try:
                 return {**objects.files_in({"data": fields.section("data").values}), **plain}
-            except (ValueError, TypeError):
+            except ValueError, TypeError:
                 raise Rejected(f"{fields.path}: the values of data must be base64") from None
     raise Rejected(f"ActorSystem {system.name}: --secrets needs the Secret {name} among the files")
 

@@ -66,6 +66,6 @@ def shorten(value: object, limit: int = 64) -> str:
     """Returns `repr(value)`, truncated to `limit` characters for use in an error message."""
     try:
         text = repr(value)
-    except (ValueError, RecursionError):  # an integer with thousands of digits, or deeply nested lists
+    except ValueError, RecursionError:  # an integer with thousands of digits, or deeply nested lists
         return f"<{type(value).__name__}>"
     return text if len(text) <= limit else text[: limit - 1] + "…"

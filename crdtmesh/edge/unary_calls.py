@@ -69,7 +69,9 @@ class PendingCalls:
                 return await self._invoke((actor, action, type_url, payload, timeout_ms, extra))
         return await self._invoke((actor, action, type_url, payload, timeout_ms, extra))
 
-    def _invoke(self, asked: tuple[Any, ...]) -> Coroutine[Any, Any, Reply | CallFailure]:
+    def _invoke(
+        self, asked: tuple[ActorAddress, str, str, bytes, int, CallExtra | None]
+    ) -> Coroutine[Any, Any, Reply | CallFailure]:
         call, future = self._next()
         self._engine.woken().invoke(self._caller, ((call, *asked),))
         return self._wait(call, future)

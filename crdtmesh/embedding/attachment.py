@@ -208,7 +208,7 @@ class Attachment:
             try:
                 connection.connect(os.fspath(self._users_socket))
                 hello = read_hello(connection)
-            except (FileNotFoundError, ConnectionError):
+            except FileNotFoundError, ConnectionError:
                 connection.close()
                 return None
             except (OSError, ValueError) as error:

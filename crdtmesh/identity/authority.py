@@ -217,7 +217,7 @@ def node_behind(der: bytes, authority: bytes, *, now: dt.datetime) -> Name:
         found = x509.load_der_x509_certificate(der)
         found.verify_directly_issued_by(_load(authority))
         names = found.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-    except (ValueError, TypeError, InvalidSignature, x509.ExtensionNotFound):
+    except ValueError, TypeError, InvalidSignature, x509.ExtensionNotFound:
         raise IdentityError("the server's certificate is not signed by the authority of the token") from None
     if not found.not_valid_before_utc <= now <= found.not_valid_after_utc:
         raise IdentityError("the server's certificate is not valid now; compare the clocks of the two machines")

@@ -96,7 +96,7 @@ def _unpack(text: str) -> list[Any]:
     try:
         raw = base64.b64decode(text + "=" * (-len(text) % 4), altchars=b"-_", validate=True)
         values = list(json.loads(raw[4:]))
-    except (ValueError, TypeError, RecursionError):
+    except ValueError, TypeError, RecursionError:
         return []
     return values if hashlib.sha256(raw[4:]).digest()[:4] == raw[:4] else []
 
@@ -105,7 +105,7 @@ def _decode(fields: str, aliases: str) -> Token | None:
     try:
         address, mark, cluster, number, secret, expires_s = _unpack(fields)
         sizes = [len(bytes.fromhex(value)) for value in (mark, number, secret)]
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return None
     if sizes != [32, ID_SIZE_BYTES, SECRET_SIZE_BYTES] or not isinstance(expires_s, int):
         return None
@@ -224,7 +224,7 @@ class InvitationBook:
             return []
         try:
             return [Invitation(**entry) for entry in json.loads(read_secret(self._path))]
-        except (ValueError, TypeError):
+        except ValueError, TypeError:
             raise IdentityError(f"{self._path} is no list of invitations; remove it") from None
 
     def _write(self, book: list[Invitation]) -> None:

@@ -402,7 +402,7 @@ async def _receive(reader: asyncio.StreamReader, size_bytes_max: int = MESSAGE_S
         raise IdentityError(f"a message of at most {size_bytes_max} bytes expected, got {size}")
     try:
         message = json.loads(await reader.readexactly(size))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise IdentityError("a message in JSON expected") from None
     if not isinstance(message, dict):
         raise IdentityError("a message of another form")

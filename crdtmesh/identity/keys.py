@@ -51,7 +51,7 @@ def parse_keys(data: bytes) -> list[bytes]:
     for number, text in enumerate(_texts(data), 1):
         try:
             key = base64.b64decode(text, validate=True)
-        except (binascii.Error, ValueError):
+        except binascii.Error, ValueError:
             key = b""
         if len(key) not in (16, 24, 32):
             # Never quote the text, because it may be a mistyped key.

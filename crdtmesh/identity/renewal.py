@@ -53,7 +53,7 @@ def signing_request(key_file: bytes, holder: Name) -> bytes:
     """
     try:
         key = serialization.load_pem_private_key(pem(key_file), password=None)
-    except (ValueError, TypeError, UnsupportedAlgorithm):
+    except ValueError, TypeError, UnsupportedAlgorithm:
         key = None
     if not isinstance(key, ec.EllipticCurvePrivateKey):
         raise IdentityError("its key is not a P-256 key without a password")

@@ -74,7 +74,7 @@ class TrustMessage:
                 certificate=_field(fields, "certificate", str).encode(),
                 refusal="".join(filter(str.isprintable, _field(fields, "refusal", str)[:200])),
             )
-        except (ValueError, TypeError, KeyError, RecursionError):
+        except ValueError, TypeError, KeyError, RecursionError:
             raise IdentityError("the message of a trust exchange is malformed") from None
 
 

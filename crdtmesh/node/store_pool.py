@@ -100,7 +100,7 @@ class StorePool:
             return await self._delete(row, calls)
         except StoreInUse:
             return ""  # another node has claimed or deleted it
-        except (LevelUnreached, NotAgreed, CommitLost):
+        except LevelUnreached, NotAgreed, CommitLost:
             return "no majority of the voters has confirmed its data"
         except (StorageError, CrdtError) as error:
             return str(error)

@@ -18,7 +18,7 @@ def is_journal(stream: TextIO) -> bool:
     """
     try:
         found = os.fstat(stream.fileno())
-    except (AttributeError, OSError, ValueError):  # the stream is absent, closed or in memory
+    except AttributeError, OSError, ValueError:  # the stream is absent, closed or in memory
         return False
     return os.environ.get("JOURNAL_STREAM") == f"{found.st_dev}:{found.st_ino}"
 

@@ -130,7 +130,7 @@ class NodeFiles:
         runs = self.read(RUNS)
         return runs is not None and runs == self.read(COPIED_RUNS)
 
-    def move_from(self, other: "NodeFiles") -> None:
+    def move_from(self, other: NodeFiles) -> None:
         """Moves all files from the other location to this one."""
         for name in (NEW_DISK, LAST_STORE, LAST_HEARD, LAST_TIME, RUN_HOLDERS, *NAMES):
             if (data := other.read(name)) is not None:

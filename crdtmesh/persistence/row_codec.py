@@ -166,12 +166,12 @@ class RowCodec:
 
         try:
             return self._cipher(checksum).decrypt(data[:_NONCE_BYTES], data[_NONCE_BYTES:], associated)
-        except (InvalidTag, KeyError, ValueError):
+        except InvalidTag, KeyError, ValueError:
             raise CorruptRecord(
                 f"{where} does not decrypt: it was damaged, altered or moved; restore a backup"
             ) from None
 
-    def _cipher(self, checksum: int) -> "AESGCM":
+    def _cipher(self, checksum: int) -> AESGCM:
         """Returns the cipher of the data key that a checksum names; raises KeyError if its storage key is unknown."""
         cipher = self._ciphers.get(checksum)
         if cipher is None:

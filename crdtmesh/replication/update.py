@@ -129,7 +129,7 @@ class Update:
         """
         return not self.operations and not self.is_batch
 
-    def with_companions(self, companions: Sequence[Part]) -> "Update":
+    def with_companions(self, companions: Sequence[Part]) -> Update:
         """Returns a copy with different `companions`.
 
         Resets `level`, `timeout_ms`, `wants_value`, `early_under` and `precomputed`.
@@ -150,7 +150,7 @@ class Update:
             owner=self.owner,
         )
 
-    def with_parts(self, parts: Sequence[Part], inside: Collection[EntryKey] = ()) -> "Update":
+    def with_parts(self, parts: Sequence[Part], inside: Collection[EntryKey] = ()) -> Update:
         """Returns a copy with different entries, operations and `inside`, and without `companions` and `answer`."""
         (key, operations), *others = parts
         update = Update(

@@ -310,7 +310,7 @@ def _written(reason: str, values: Mapping[str, Any]) -> str:
     for name, value in values.items():
         try:
             json.dumps(value, allow_nan=False)
-        except (RecursionError, TypeError, ValueError):
+        except RecursionError, TypeError, ValueError:
             raise TypeError(f"Refused: {name}: expected a JSON value, got {value!r:.64}") from None
     text = json.dumps({"reason": reason, "values": values}, separators=(",", ":"))
     if len(text) > _REFUSAL_CHARS_MAX:

@@ -11,18 +11,12 @@ import asyncio
 import contextlib
 import weakref
 from collections.abc import AsyncGenerator, Callable, Coroutine, Generator
-from typing import TYPE_CHECKING, Any, Concatenate, Final, Generic, ParamSpec, Protocol, TypeVar, overload
+from typing import Any, Concatenate, Final, Generic, ParamSpec, Protocol, TypeVar, overload
 
-if TYPE_CHECKING:
-    from typing_extensions import TypeVar as DefaultTypeVar
-
-    # The result type of a method. It defaults to `Any`, for callers that do not pass `returns=`.
-    R = DefaultTypeVar("R", default=Any)
-    # `Awaited` or `Blocking`. It defaults to `Any`, so that users can write plain `Job` for either client.
-    AnyMode = DefaultTypeVar("AnyMode", default=Any)
-else:
-    R = TypeVar("R")
-    AnyMode = TypeVar("AnyMode")
+# The result type of a method. It defaults to `Any`, for callers that do not pass `returns=`.
+R = TypeVar("R", default=Any)
+# `Awaited` or `Blocking`. It defaults to `Any`, so that users can write plain `Job` for either client.
+AnyMode = TypeVar("AnyMode", default=Any)
 
 ANY_CLASS: Final[Any] = Any
 """The default value of the `returns=` and `of=` arguments, which means "do not check or convert".
@@ -30,7 +24,7 @@ ANY_CLASS: Final[Any] = Any
 It is `Any` under another name, because type checkers do not accept `Any` itself as a `type[T]`.
 """
 
-open_iterators: Final[weakref.WeakSet[AsyncGenerator[Any, None]]] = weakref.WeakSet()
+open_iterators: Final[weakref.WeakSet[AsyncGenerator[Any]]] = weakref.WeakSet()
 """The asynchronous generators behind the iterators of blocking clients. They are closed when the program exits."""
 
 P = ParamSpec("P")
@@ -97,16 +91,16 @@ class method(Generic[P, R]):  # noqa: N801 - a decorator, as `property` is
 class stream(Generic[P, R]):  # noqa: N801 - as above
     """Decorator for an async generator method. On the blocking client it becomes an ordinary generator."""
 
-    def __init__(self, function: Callable[Concatenate[Any, P], AsyncGenerator[R, None]]) -> None:
+    def __init__(self, function: Callable[Concatenate[Any, P], AsyncGenerator[R]]) -> None:
         self._function = function
         self.__doc__ = function.__doc__
 
     @overload
-    def __get__(self, owned: None, owner: type) -> Callable[Concatenate[Any, P], AsyncGenerator[R, None]]: ...
+    def __get__(self, owned: None, owner: type) -> Callable[Concatenate[Any, P], AsyncGenerator[R]]: ...
     @overload
-    def __get__(self, owned: OfBoth[Awaited], owner: type) -> Callable[P, AsyncGenerator[R, None]]: ...
+    def __get__(self, owned: OfBoth[Awaited], owner: type) -> Callable[P, AsyncGenerator[R]]: ...
     @overload
-    def __get__(self, owned: OfBoth[Blocking], owner: type) -> Callable[P, Generator[R, None, None]]: ...
+    def __get__(self, owned: OfBoth[Blocking], owner: type) -> Callable[P, Generator[R]]: ...
     def __get__(self, owned: OfBoth[Any] | None, owner: type) -> Any:
         function = self._function
         if owned is None:
@@ -115,14 +109,14 @@ class stream(Generic[P, R]):  # noqa: N801 - as above
         if run is None:
             return function.__get__(owned, owner)
 
-        def call(*arguments: P.args, **named: P.kwargs) -> Generator[R, None, None]:
+        def call(*arguments: P.args, **named: P.kwargs) -> Generator[R]:
             return _iterated(function(owned, *arguments, **named), run)
 
         call.__name__, call.__doc__ = function.__name__, function.__doc__
         return call
 
 
-def _iterated(items: AsyncGenerator[R, None], run: Runner) -> Generator[R, None, None]:
+def _iterated(items: AsyncGenerator[R], run: Runner) -> Generator[R]:
     """Iterates synchronously over an asynchronous generator, and closes it when this generator is closed."""
     # After Ctrl-C, the cancelled read may still be cleaning up, and a running generator cannot be closed.
     in_use = asyncio.Lock()

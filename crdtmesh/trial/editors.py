@@ -46,7 +46,7 @@ class Editors:
                 reason = await _join(page, there)
                 code = _AWAY if there.close_code in _UNSENDABLE else there.close_code
                 await page.close(code=code or _AWAY, message=reason.encode())
-        except (ClientError, ConnectionError):
+        except ClientError, ConnectionError:
             await page.close(code=_AWAY)
         return page
 

@@ -74,7 +74,7 @@ class OwnPage:
             raise failure
         return _Stream(self._methods.found["Streams.Follow"], request)
 
-    def _watch(self, system: str, key: str | None = None, *, token: str = "") -> AsyncGenerator[WatchEvent, None]:
+    def _watch(self, system: str, key: str | None = None, *, token: str = "") -> AsyncGenerator[WatchEvent]:
         """Watches a system or a key in this process, like `Client.watch`."""
         from crdtmesh.sdk.client.watch import watch_events, watch_request
 

@@ -92,7 +92,7 @@ class StreamRoutes:
         return Reply(200, _EVENTS, b"", _events(stream, cursor))
 
 
-async def _events(stream: Stream[Awaited, Any], cursor: str) -> AsyncGenerator[bytes, None]:
+async def _events(stream: Stream[Awaited, Any], cursor: str) -> AsyncGenerator[bytes]:
     try:
         async with contextlib.aclosing(with_silences(stream.follow(cursor))) as batches:
             async for batch in batches:

@@ -159,7 +159,7 @@ class BoundNames(Generic[Address]):
 def shared(name: str) -> str:
     """Returns one string object for equal names that many handles repeat, such as a system's.
 
-    Unlike `sys.intern` in Python 3.12, it keeps only a bounded number of the names that a client sends.
+    It keeps only a bounded number of the names that a client sends.
     """
     return _first_equal(name) if len(name) <= _SHARED_CHARS_MAX else name
 

@@ -130,7 +130,7 @@ def notes_in(type_url: str, payload: bytes) -> Any:
     start, end = _field_span(payload, text_end)
     try:
         return json.loads(payload[start:end])
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
 
 

@@ -52,7 +52,7 @@ def evaluate(expression: str) -> str:
 
     try:
         result = f"{total():.12g}"
-    except (ValueError, ZeroDivisionError, OverflowError):
+    except ValueError, ZeroDivisionError, OverflowError:
         result = ""
     if tokens or not result:
         raise ValueError(f"a sum expected, got {expression!r}")
@@ -122,7 +122,7 @@ async def calculate(url: str) -> None:
                     shown = awareness.encode_awareness_update([awareness.client_id])
                     await socket.send_bytes(create_awareness_message(shown))
                     await wait(changed)
-        except (ClientError, ConnectionError):
+        except ClientError, ConnectionError:
             await asyncio.sleep(RETRY_S)
 
 

@@ -33,7 +33,7 @@ class Interfaces:
     senders: dict[str, int]
     networks: tuple[Network, ...]
 
-    def kept_from(self, earlier: "Interfaces") -> list[str]:
+    def kept_from(self, earlier: Interfaces) -> list[str]:
         """Returns the sender addresses that are still on the same interface as in an earlier snapshot."""
         return [address for address, index in self.senders.items() if earlier.senders.get(address) == index]
 
@@ -94,7 +94,7 @@ def _has_hardware(folder: Path) -> bool:
 def _memberships_max() -> int:
     try:
         return int(_MEMBERSHIPS_MAX.read_text())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return sys.maxsize
 
 

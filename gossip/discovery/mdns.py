@@ -141,11 +141,11 @@ class MdnsDiscovery:
                 await zeroconf.async_unregister_all_services()
             await zeroconf.async_close()
 
-    def _restrict_senders(self, zeroconf: "Zeroconf") -> None:
+    def _restrict_senders(self, zeroconf: Zeroconf) -> None:
         for reader in zeroconf.engine.readers:
             restrict(reader.transport, lambda: self._used)
 
-    async def _track_interfaces(self, zeroconf: "AsyncZeroconf") -> None:
+    async def _track_interfaces(self, zeroconf: AsyncZeroconf) -> None:
         """Periodically updates the multicast sockets to match the current interfaces."""
         from zeroconf import Error
 
@@ -183,7 +183,7 @@ class MdnsDiscovery:
             if before is None:
                 _LOG.warning("discovery.mute meaning=%r", self.trouble)
 
-    async def _publish(self, zeroconf: "AsyncZeroconf", announcement: Announcement) -> None:
+    async def _publish(self, zeroconf: AsyncZeroconf, announcement: Announcement) -> None:
         """Registers this node, and then keeps its aliases current and repeats the query."""
         from zeroconf import Error
 
@@ -201,7 +201,7 @@ class MdnsDiscovery:
                     info = current
                     await (await zeroconf.async_update_service(info))
 
-    def _record(self, announcement: Announcement, name: str) -> "AsyncServiceInfo":
+    def _record(self, announcement: Announcement, name: str) -> AsyncServiceInfo:
         from zeroconf.asyncio import AsyncServiceInfo
 
         host = announcement.endpoint.host
@@ -219,7 +219,7 @@ class MdnsDiscovery:
             server=f"{instance_name(announcement.cluster, announcement.node)}.local.",
         )
 
-    async def _keep_asking(self, zeroconf: "Zeroconf", own: "AsyncServiceInfo") -> None:
+    async def _keep_asking(self, zeroconf: Zeroconf, own: AsyncServiceInfo) -> None:
         """Repeats the query, unless this node has just heard its own response to another node's query."""
         from zeroconf import current_time_millis
 
@@ -234,7 +234,7 @@ class MdnsDiscovery:
             self._ask(zeroconf)
             asked_ms = current_time_millis()
 
-    def _ask(self, zeroconf: "Zeroconf") -> None:
+    def _ask(self, zeroconf: Zeroconf) -> None:
         from zeroconf import DNSOutgoing, DNSQuestion  # type: ignore[attr-defined]  # not in __all__
 
         # It lists no known answers, because a known node may have changed its address during a partition.
@@ -242,16 +242,14 @@ class MdnsDiscovery:
         query.add_question(DNSQuestion(self._type, _TYPE_PTR, _CLASS_IN))
         zeroconf.async_send(query)
 
-    def _on_change(
-        self, zeroconf: "Zeroconf", service_type: str, name: str, state_change: "ServiceStateChange"
-    ) -> None:
+    def _on_change(self, zeroconf: Zeroconf, service_type: str, name: str, state_change: ServiceStateChange) -> None:
         from zeroconf import ServiceStateChange
 
         if state_change is not ServiceStateChange.Removed and len(self._waiting) < NAMES_WAITING_MAX:
             self._waiting[name] = None
             self._look_up(zeroconf)
 
-    def _look_up(self, zeroconf: "Zeroconf") -> None:
+    def _look_up(self, zeroconf: Zeroconf) -> None:
         """Starts resolving the queued mDNS service names, at most `RESOLVING_MAX` at a time."""
         while self._waiting and len(self._lookups) < RESOLVING_MAX and self._zeroconf is not None:
             name = next(iter(self._waiting))
@@ -261,7 +259,7 @@ class MdnsDiscovery:
             task.add_done_callback(self._lookups.discard)
             task.add_done_callback(lambda _: self._look_up(zeroconf))
 
-    async def _resolve(self, zeroconf: "Zeroconf", service_type: str, name: str) -> None:
+    async def _resolve(self, zeroconf: Zeroconf, service_type: str, name: str) -> None:
         from zeroconf import Error
         from zeroconf.asyncio import AsyncServiceInfo
 
@@ -272,7 +270,7 @@ class MdnsDiscovery:
         except (Error, OSError, ValueError) as error:
             _LOG.debug("discovery.unresolved name=%.64r error=%r", name, error)
 
-    def _offer_cached(self, zeroconf: "Zeroconf") -> None:
+    def _offer_cached(self, zeroconf: Zeroconf) -> None:
         """Checks the known records again, because one that was ignored may be on a local network now."""
         from zeroconf import DNSPointer, ServiceStateChange  # type: ignore[attr-defined]  # not in __all__
 
@@ -280,14 +278,14 @@ class MdnsDiscovery:
             if isinstance(record, DNSPointer):
                 self._on_change(zeroconf, self._type, record.alias, ServiceStateChange.Updated)
 
-    def _offer(self, info: "AsyncServiceInfo") -> None:
+    def _offer(self, info: AsyncServiceInfo) -> None:
         for endpoint in self._candidates_in(info):
             self._on_candidate(endpoint)
         node = (info.properties.get(b"node") or b"").decode()
         for endpoint in self._aliases_in(info):
             self._on_candidate(endpoint, alias_of=node)
 
-    def _aliases_in(self, info: "AsyncServiceInfo") -> list[Endpoint]:
+    def _aliases_in(self, info: AsyncServiceInfo) -> list[Endpoint]:
         """Returns a node's further addresses on the local networks, except those that this machine has too.
 
         Raises:
@@ -303,7 +301,7 @@ class MdnsDiscovery:
             if self._is_local(host) and _can_stand_for(host, own.endpoint.host) and host not in self._used.senders
         ]
 
-    def _candidates_in(self, info: "AsyncServiceInfo") -> list[Endpoint]:
+    def _candidates_in(self, info: AsyncServiceInfo) -> list[Endpoint]:
         """Returns the addresses in an mDNS record that are worth contacting.
 
         They must be on a local network and have this node's IP version. Other clusters and this node are ignored.
@@ -334,7 +332,7 @@ def _query_pause_s() -> float:
     return max(shortest_s, longest_s - random.SystemRandom().expovariate(1 / mean_lead_s))
 
 
-def _is_of(info: "AsyncServiceInfo", cluster: str) -> bool:
+def _is_of(info: AsyncServiceInfo, cluster: str) -> bool:
     return (info.properties.get(b"cluster") or b"")[:_PROPERTY_MAX] == cluster.encode()[:_PROPERTY_MAX]
 
 

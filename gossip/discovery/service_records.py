@@ -56,7 +56,7 @@ async def look_up_service(
         resolver.use_edns(0, payload=_PACKET_BYTES)
         try:
             return await _resolve(resolver, name)
-        except (dns.resolver.NoNameservers, dns.exception.Timeout):
+        except dns.resolver.NoNameservers, dns.exception.Timeout:
             resolver.use_edns(False)
             return await _resolve(resolver, name)
     except dns.exception.Timeout as error:

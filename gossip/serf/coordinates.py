@@ -46,13 +46,13 @@ class Coordinate:
     adjustment_s: float = 0.0
     height_s: float = HEIGHT_MIN_S
 
-    def distance_s(self, other: "Coordinate") -> float:
+    def distance_s(self, other: Coordinate) -> float:
         """Returns the estimated round-trip time between two coordinates."""
         raw = self.raw_distance_s(other)
         adjusted = raw + self.adjustment_s + other.adjustment_s
         return adjusted if adjusted > 0 else raw
 
-    def raw_distance_s(self, other: "Coordinate") -> float:
+    def raw_distance_s(self, other: Coordinate) -> float:
         """Returns the Euclidean distance plus both heights, without the adjustments."""
         return math.dist(self.vector, other.vector) + self.height_s + other.height_s
 

@@ -37,7 +37,7 @@ def decode_tags(meta: bytes) -> dict[str, str]:
     if meta[0] == TAGS_MARK:
         try:
             tags = msgpack.unpackb(meta[1:], raw=True, strict_map_key=True, max_map_len=_TAGS_MAX)
-        except (ValueError, TypeError, RecursionError, msgpack.UnpackException):
+        except ValueError, TypeError, RecursionError, msgpack.UnpackException:
             return {}
         if not isinstance(tags, dict):
             return {}

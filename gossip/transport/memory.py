@@ -33,11 +33,11 @@ class MemoryNetwork:
         self.is_cut: Callable[[Endpoint, Endpoint], bool] = lambda source, destination: False
         """Decides which pairs are partitioned; a test may replace it at any time."""
 
-    def transport(self, bind: Endpoint) -> "MemoryTransport":
+    def transport(self, bind: Endpoint) -> MemoryTransport:
         """A transport that will bind to that endpoint; port 0 takes a free one."""
         return MemoryTransport(self, bind)
 
-    def bind(self, endpoint: Endpoint, transport: "MemoryTransport") -> Endpoint:
+    def bind(self, endpoint: Endpoint, transport: MemoryTransport) -> Endpoint:
         """Assigns an endpoint to a transport, and returns it with the actual port.
 
         Raises:
@@ -55,11 +55,11 @@ class MemoryNetwork:
         """Frees an endpoint."""
         self._bound.pop(endpoint, None)
 
-    def at(self, source: Endpoint, destination: Endpoint) -> "MemoryTransport | None":
+    def at(self, source: Endpoint, destination: Endpoint) -> MemoryTransport | None:
         """Returns the transport at `destination`, or None if there is none or it is partitioned from `source`."""
         return None if self.is_cut(source, destination) else self._bound.get(destination)
 
-    def packet_reaches(self, source: Endpoint, destination: Endpoint) -> "MemoryTransport | None":
+    def packet_reaches(self, source: Endpoint, destination: Endpoint) -> MemoryTransport | None:
         """Like `at`, but also returns None if the packet is randomly lost."""
         return None if self._rng.random() < self._loss else self.at(source, destination)
 

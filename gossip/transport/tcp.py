@@ -74,7 +74,7 @@ class TcpStreams:
         self._connections[stream] = connection
         connection.write(data)
 
-    def _accepted(self, connection: "_Connection") -> StreamId | None:
+    def _accepted(self, connection: _Connection) -> StreamId | None:
         stream = self._receiver.on_stream(connection.peer)
         if stream is not None:
             connection.on_gone = self._forget
@@ -90,7 +90,7 @@ class _Connection(asyncio.Protocol):
 
     def __init__(
         self,
-        number: Callable[["_Connection"], StreamId | None],
+        number: Callable[[_Connection], StreamId | None],
         receiver: Receiver,
         *,
         on_gone: Callable[[StreamId], bool] = lambda stream: False,

@@ -57,7 +57,7 @@ class UdpSocket:
         for _ in range(DRAIN_MAX):
             try:
                 data, address = self._socket.recvfrom(_READ_SIZE_BYTES)
-            except (BlockingIOError, InterruptedError):
+            except BlockingIOError, InterruptedError:
                 break
             except OSError:
                 # Linux reports the ICMP error of an earlier packet here. The socket remains usable.

@@ -118,7 +118,7 @@ func (e Entries) Watch(ctx context.Context) iter.Seq2[WatchEvent, error] {
 }
 
 func namedEntry(key *wire.StateKey, value *wire.Value) NamedEntry {
-	entry := NamedEntry{Name: key.GetKey(), Entry: Entry{Type: key.GetType(), Value: fromData(value.GetData())}}
+	entry := NamedEntry{Name: key.GetKey(), Type: key.GetType(), Value: fromData(value.GetData())}
 	if state, isState := jsonState(entry.Value); isState {
 		entry.Value = state
 	}

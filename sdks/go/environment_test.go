@@ -24,7 +24,7 @@ func TestTokenOfTheEnvironmentIsUsedOnlyWithTLSAndWithoutAnExplicitToken(t *test
 	for _, step := range []struct{ address, given, expected string }{
 		{"tls:127.0.0.1:7", "", token}, {"tls:127.0.0.1:7", "own", "own"}, {"127.0.0.1:7", "", ""},
 	} {
-		node, err := newConnection(step.address, &options{credentials: credentials{token: step.given}})
+		node, err := newConnection(step.address, &options{token: step.given})
 		expectEqual(t, nil, err)
 		expectEqual(t, step.expected, node.credentials.Load().token)
 	}

@@ -51,8 +51,7 @@ func (e *Error) Unwrap() error { return e.cause }
 // MayHaveHappened reports whether the call that returned this error may have taken effect. It is false for nil, and for
 // errors with the outcome [NotApplied].
 func MayHaveHappened(err error) bool {
-	var known *Error
-	if errors.As(err, &known) {
+	if known, ok := errors.AsType[*Error](err); ok {
 		return known.Outcome != NotApplied
 	}
 	return err != nil
@@ -60,8 +59,7 @@ func MayHaveHappened(err error) bool {
 
 // CodeOf is the code of an error of this package, and "" for any other.
 func CodeOf(err error) string {
-	var known *Error
-	if errors.As(err, &known) {
+	if known, ok := errors.AsType[*Error](err); ok {
 		return known.Code
 	}
 	return ""
@@ -69,8 +67,7 @@ func CodeOf(err error) string {
 
 // messageOf returns an error's message without its code, for use in another message.
 func messageOf(err error) string {
-	var known *Error
-	if errors.As(err, &known) {
+	if known, ok := errors.AsType[*Error](err); ok {
 		return known.Message
 	}
 	return err.Error()

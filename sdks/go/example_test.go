@@ -79,8 +79,7 @@ func ExampleMesh_Lock() {
 		// ctx ends when the lock is lost. The resource refuses any token below the highest one that it has seen.
 		return ctx.Err()
 	}, crdtmesh.LockWait(time.Minute))
-	var failure *crdtmesh.Error
-	if errors.As(err, &failure) {
+	if failure, ok := errors.AsType[*crdtmesh.Error](err); ok {
 		fmt.Println(failure.Code)
 	}
 }

@@ -1,9 +1,9 @@
 // The path has no public address yet; scripts/set_repository.py gives it one, here and in all imports.
 module example.com/crdtmesh
 
-go 1.25.0
+go 1.27.0
 
 require (
-	connectrpc.com/connect v1.20.0
+	connectrpc.com/connect v1.21.1
 	google.golang.org/protobuf v1.36.12
 )

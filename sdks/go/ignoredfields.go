@@ -93,11 +93,12 @@ func (f *ignoredFields) putBack(typeURL string, payload []byte) []byte {
 		if len(each.written.keys) == 0 {
 			continue // "{}" could be any object, or a part of a string
 		}
-		whole := strings.TrimSuffix(string(each.written.text), "}")
+		var whole strings.Builder
+		whole.WriteString(strings.TrimSuffix(string(each.written.text), "}"))
 		for _, field := range each.unknown {
-			whole += "," + field.String()
+			whole.WriteString("," + field.String())
 		}
-		text = bytes.ReplaceAll(text, each.written.text, []byte(whole+"}"))
+		text = bytes.ReplaceAll(text, each.written.text, []byte(whole.String()+"}"))
 	}
 	return wrap(text)
 }

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"example.com/crdtmesh/internal/wire"
-	"google.golang.org/protobuf/proto"
 )
 
 // FromNow is the cursor with which [RecordStream.Follow] skips the records that the node already has.
@@ -151,7 +150,7 @@ func (s RecordStream[T]) Follow(ctx context.Context, cursor string) iter.Seq2[Re
 // Trim removes each node's records up to its first one that is not from before a time, and returns their number. It
 // needs no majority. The only option is [AtMajority]. To remove all records, use [Key.Delete] without a type.
 func (s RecordStream[T]) Trim(ctx context.Context, before time.Time, options ...StateOption) (uint64, error) {
-	request := &wire.TrimRequest{System: s.system, Name: s.name, BeforeMs: proto.Int64(before.UnixMilli()), Level: termsOf(options).level}
+	request := &wire.TrimRequest{System: s.system, Name: s.name, BeforeMs: new(before.UnixMilli()), Level: termsOf(options).level}
 	found, err := ask[wire.TrimRequest, wire.TrimResponse](ctx, s.mesh, "crdtmesh.v1.Streams/Trim", request)
 	return found.GetRemoved(), err
 }
@@ -168,5 +167,5 @@ func optionalMs(at time.Time) *int64 {
 	if at.IsZero() {
 		return nil
 	}
-	return proto.Int64(at.UnixMilli())
+	return new(at.UnixMilli())
 }

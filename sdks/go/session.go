@@ -43,8 +43,7 @@ func (s *Session) saw(system, token string, before []string, hasAwaited bool) {
 
 // failed records the token of an error with an unknown outcome, and returns the error.
 func (s *Session) failed(system string, err error) error {
-	var known *Error
-	if errors.As(err, &known) {
+	if known, ok := errors.AsType[*Error](err); ok {
 		s.saw(system, known.token, nil, false)
 	}
 	return err

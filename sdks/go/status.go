@@ -45,8 +45,7 @@ func (s *Status) Error() string { return s.code + ": " + s.message }
 
 // statusCodeOf returns the code of the [StatusError] in err, or "".
 func statusCodeOf(err error) string {
-	var status *Status
-	if errors.As(err, &status) {
+	if status, ok := errors.AsType[*Status](err); ok {
 		return status.code
 	}
 	return ""

@@ -18,7 +18,7 @@ func answersOf(t *testing.T, actor Hosted, count int) *wire.HostBatch {
 	turns := newTurns(t.Context(), &Host{actors: map[string]*definition{"work": defined}}, nil)
 	cell := newCell(turns, &wire.ActorId{System: "home", Name: "work"})
 	for i := range count {
-		running := &turnContext{life: t.Context(), Turn: Turn{self: (&Mesh{}).named(cell.id)}}
+		running := &turnContext{life: t.Context(), self: (&Mesh{}).named(cell.id)}
 		cell.run(&task{turn: uint64(i + 1), action: "do", context: running})
 	}
 	return turns.answers.take(nil)

@@ -284,10 +284,10 @@ func (t *turns) start(batch *wire.TurnBatch, i int, extra *wire.TurnExtra) error
 	}
 	mesh := t.host.mesh
 	next := task{turn: batch.Turn[i], action: action, typeURL: t.types[at(batch.TypeUrl, i)], payload: at(batch.Payload, i)}
-	next.context = &turnContext{life: t.life, Turn: Turn{
-		self: mesh.named(cell.id), action: action, caller: mesh.named(extra.GetCaller()), metadata: extra.GetMetadata(),
+	next.context = &turnContext{
+		life: t.life, self: mesh.named(cell.id), action: action, caller: mesh.named(extra.GetCaller()), metadata: extra.GetMetadata(),
 		turns: t, number: next.turn, jobSeed: extra.GetJobSeed(),
-	}}
+	}
 	next.isQueued = extra.GetIsQueued()
 	next.context.ignored.names = extra.GetIgnoredFields()
 	next.afterTurn = extra.GetAfterTurn()

@@ -165,10 +165,7 @@ func read(state State) *wire.Data {
 	case *Register[any]:
 		value = state.Value()
 	case *Map[any]:
-		entries := map[string]any{}
-		for key, item := range state.All() {
-			entries[key] = item
-		}
+		entries := maps.Collect(state.All())
 		value = entries
 	case *CounterMap:
 		value = maps.Collect(state.All())

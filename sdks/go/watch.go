@@ -3,6 +3,7 @@ package crdtmesh
 import (
 	"context"
 	"iter"
+	"maps"
 	"slices"
 	"sync"
 
@@ -115,9 +116,7 @@ func changedSet(before *wire.Data, change *wire.SetDifference) *wire.Data {
 
 func changedMap(before *wire.Data, change *wire.MapDifference) *wire.Data {
 	entries := make(map[string]*wire.Data, len(before.GetMap().GetEntries()))
-	for key, value := range before.GetMap().GetEntries() {
-		entries[key] = value
-	}
+	maps.Copy(entries, before.GetMap().GetEntries())
 	for _, item := range change.GetKeys() {
 		if item.GetNewValue() == nil {
 			delete(entries, item.GetKey())

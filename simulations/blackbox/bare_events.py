@@ -37,7 +37,7 @@ _ALL: Final = 1 << 20
 class LedgerNode(BareNode):
     """A node with an actor host whose handler returns at once."""
 
-    def __init__(self, name: str, mesh: "LedgerMesh", disk: StoreImage) -> None:
+    def __init__(self, name: str, mesh: LedgerMesh, disk: StoreImage) -> None:
         super().__init__(name, mesh, disk)
         definition = ActorDefinition(
             address=LEDGER, is_stateful=True, actions=frozenset({WRITE}), history_ms=86_400_000

@@ -63,7 +63,7 @@ class Request:
     def __str__(self) -> str:
         return f"{self.kind} {self.element or self.number} to {self.target} at {self.node}"
 
-    def is_before(self, other: "Request") -> bool:
+    def is_before(self, other: Request) -> bool:
         """Whether this request completed before `other` began."""
         return self.outcome is not Outcome.OPEN and self.ended_ns < other.began_ns
 

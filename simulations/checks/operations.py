@@ -50,7 +50,7 @@ class RecordedOperation:
         """A sort key that is greater than the key of every operation that this operation saw."""
         return self.call.order, self.index
 
-    def saw(self, other: "RecordedOperation") -> bool:
+    def saw(self, other: RecordedOperation) -> bool:
         """Whether this operation was computed on a state that included `other`."""
         if self.call is other.call:
             return other.index < self.index

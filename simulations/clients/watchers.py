@@ -57,7 +57,7 @@ class Broken(Exception):
 class Connection(EdgeContext):
     """A watch's connection. It acts as the gRPC context for the node, and as the response stream for the reader."""
 
-    def __init__(self, node: SimulatedNode, reader: "Reader", *, scheduler: Scheduler, rng: random.Random) -> None:
+    def __init__(self, node: SimulatedNode, reader: Reader, *, scheduler: Scheduler, rng: random.Random) -> None:
         super().__init__()
         self.node = node
         self._reader = reader

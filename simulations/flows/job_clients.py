@@ -87,7 +87,7 @@ class JobEndpoint:
     async def _send(self, node: SimulatedNode, order: Order, request: JobRequest) -> None:
         try:
             state = await job_state(node.engine, self._calls_of(node), self._access, request)
-        except (Failed, CommitLost):
+        except Failed, CommitLost:
             return
         job = node.engine.runtime.jobs.find(order.id)
         if job is not None and state.phase in ("done", "failed") and state.version == job.version:

@@ -83,7 +83,7 @@ class LifeguardOptions:
         if not self.seconds > 0 or not self.seeds:
             raise ValueError(f"seconds above 0 and at least one seed expected, got {self.seconds}, {self.seeds}")
 
-    def points(self) -> Iterator["Point"]:
+    def points(self) -> Iterator[Point]:
         """Yields all runs of the experiment. Runs with the same C, D and I are adjacent."""
         places = itertools.product(self.concurrent, self.durations_s, self.intervals_s, self.seeds, VARIANTS)
         for concurrent, duration_s, interval_s, seed, variant in places:

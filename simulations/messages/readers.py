@@ -28,7 +28,7 @@ class Reader(EdgeContext):
         self,
         conditions: Conditions,
         first: actors_pb2.ConsumeBatch,
-        got: Callable[["Reader", int], bool],
+        got: Callable[[Reader, int], bool],
         rng: random.Random,
     ) -> None:
         super().__init__()

@@ -228,5 +228,5 @@ def _packet(data: bytes) -> str:
     body = data[_CRC_BYTES:] if data[:1] == bytes([MessageType.HAS_CRC]) else data
     try:
         return MessageType(body[0]).name.lower()
-    except (IndexError, ValueError):
+    except IndexError, ValueError:
         return "noise"

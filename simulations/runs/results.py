@@ -140,7 +140,7 @@ def _refuse_others(path: Path, found: Origin, expected: Origin) -> None:
 
 
 def _result(line: dict[str, Any]) -> RunResult:
-    counters = {name: Counter(value) for name, value in line.items() if isinstance(value, dict)}
+    counters: dict[str, Any] = {name: Counter(value) for name, value in line.items() if isinstance(value, dict)}
     return RunResult(**(line | counters))
 
 

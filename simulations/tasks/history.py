@@ -39,7 +39,7 @@ class Task:
     answered_ns: int = 0
     cancel_outcome: Outcome | None = None
     cancelled_ns: int | None = None
-    runs: list["TaskRun"] = field(default_factory=list)
+    runs: list[TaskRun] = field(default_factory=list)
 
     @property
     def has_succeeded(self) -> bool:

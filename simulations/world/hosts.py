@@ -147,7 +147,7 @@ class _HostEnd:
         self._requests = requests
         self._responses = responses
 
-    def stream_stream(self, *_: Any, **__: Any) -> Callable[[], "_HostEnd"]:
+    def stream_stream(self, *_: Any, **__: Any) -> Callable[[], _HostEnd]:
         return lambda: self
 
     def unary_unary(self, *_: Any, **__: Any) -> Callable[..., Awaitable[OpenShortcutResponse]]:

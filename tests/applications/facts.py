@@ -36,7 +36,7 @@ class Facts:
         neighbours: the runs of all actions of its actor.
     """
 
-    def __init__(self, application: Application, history: History, place: Place, copy: int, parent: "Facts | None"):
+    def __init__(self, application: Application, history: History, place: Place, copy: int, parent: Facts | None):
         self.application = application
         self.history = history
         self.call = place.call
@@ -70,12 +70,12 @@ class Facts:
         return self.call.by in TASKS or (self.call.by in ROUTES and self.parent.call.by == "event")
 
     @property
-    def origin(self) -> "Facts":
+    def origin(self) -> Facts:
         """The call that this one continues by nested calls and routes, or else this call."""
         return self.parent.origin if self.call.by in (*NESTED, *ROUTES) and not self.is_task else self
 
     @property
-    def chain(self) -> list["Facts"]:
+    def chain(self) -> list[Facts]:
         """This call, its route, the route of that, and so on."""
         return [self, *(self.route.chain if self.route else ())]
 

@@ -163,7 +163,7 @@ def _appliers() -> dict[str, Callable[..., Any]]:
     return {"written": applies(written), "emitted": applies(emitted)}
 
 
-def _method(place: Place, handler: "_Handler") -> Callable[..., Any]:
+def _method(place: Place, handler: _Handler) -> Callable[..., Any]:
     call = place.call
 
     async def handle(self, ctx: Context, argument: Any) -> Any:

@@ -36,7 +36,7 @@ def _json_lines(data: bytes) -> None:
     try:
         rows = list(read_json_lines(decode(data)))
         list(insertions(rows, "trees", "id", "keep"))
-    except (BadFile, UnreadableText):
+    except BadFile, UnreadableText:
         return
     for _, fields in rows:
         (again,) = read_json_lines(decode(line_of(fields).encode()))

@@ -77,4 +77,4 @@ def test_compiler_checks_the_arguments_and_results_of_actions(tmp_path: Path) ->
     (tmp_path / "use_reserved.ts").write_text(USE_RESERVED, encoding="utf-8")
 
     # If the compiler finds an error, it exits with a failure, which fails the test.
-    node("node_modules/typescript/bin/tsc", "--noEmit", "--strict", "--target", "es2022", *tmp_path.glob("use*.ts"))
+    node("node_modules/typescript/bin/tsc", "--noEmit", "--strict", "--target", "es2026", *tmp_path.glob("use*.ts"))

@@ -249,7 +249,7 @@ class Pod:
         try:  # the real kubelet does not verify the certificate either
             async with aiohttp.ClientSession() as session, session.get(url, ssl=False) as response:
                 return response.status < 400
-        except (aiohttp.ClientError, TimeoutError):
+        except aiohttp.ClientError, TimeoutError:
             return False
 
     async def _report(self) -> None:

@@ -41,11 +41,11 @@ class Value(NamedTuple):
     log: str = ""
     inside: str = ""
 
-    def done(self, call: str, *, is_inside: bool) -> "Value":
+    def done(self, call: str, *, is_inside: bool) -> Value:
         """Returns the value after a turn has run this call."""
         return Value(self.log + call, self.inside + call * is_inside)
 
-    def without(self, call: str) -> "Value":
+    def without(self, call: str) -> Value:
         """The same value, with one call relayed."""
         return Value(self.log, self.inside.replace(call, ""))
 
@@ -61,7 +61,7 @@ class Activation(NamedTuple):
     done: int = 0
     memory: str = ""
 
-    def writing(self, value: Value) -> "Activation":
+    def writing(self, value: Value) -> Activation:
         """Returns a copy with one more written value."""
         return self._replace(values=(*self.values, value))
 
@@ -86,7 +86,7 @@ class Ticks(NamedTuple):
     kept: frozenset[int] = frozenset()
     made: tuple[int, ...] = ()
 
-    def steps(self, without: str) -> Iterator[tuple[str, "Ticks"]]:
+    def steps(self, without: str) -> Iterator[tuple[str, Ticks]]:
         """Yields every possible next step."""
         larger, smaller = self.taken
         if larger < TICKS and not self.halfway:
@@ -182,12 +182,12 @@ class Mesh(NamedTuple):
             if call not in counting.inside + activation.memory or without == "answer":
                 yield f"the caller of {call!r} is told 'done'", self._replace(told=self.told | {call})
 
-    def _with(self, number: int, after: Activation) -> "Mesh":
+    def _with(self, number: int, after: Activation) -> Mesh:
         activations = [*self.activations]
         activations[number] = after
         return self._replace(activations=tuple(activations))
 
-    def _keeping(self, number: int, call: str, after: Activation) -> "Mesh":
+    def _keeping(self, number: int, call: str, after: Activation) -> Mesh:
         return self._with(number, after)._replace(kept=self.kept | {call})
 
     @property

@@ -36,7 +36,7 @@ class Machine:
         self.state.join(before)
         self.state._mutation.predecessors = Predecessors(frozenset(), frozenset(), frozenset(), lambda: None)
 
-    def confirm(self, machines: list["Machine"], lag: int = 1) -> None:
+    def confirm(self, machines: list[Machine], lag: int = 1) -> None:
         for machine in machines:
             machine.state.join(self.state.delta())
         ended = frozenset(self.runs[:-lag])

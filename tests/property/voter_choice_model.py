@@ -43,7 +43,7 @@ class Seats:
         self.live = added - removed
         self.names = sorted({name for name, _ in self.live})
 
-    def join(self, other: "Seats") -> "Seats":
+    def join(self, other: Seats) -> Seats:
         if other.added <= self.added and other.removed <= self.removed:
             return self
         return Seats(self.added | other.added, self.removed | other.removed)

@@ -56,7 +56,7 @@ class Seats(NamedTuple):
         """The registrations that have not been replaced."""
         return self.taken & ~self.replaced
 
-    def join(self, other: "Seats") -> "Seats":
+    def join(self, other: Seats) -> Seats:
         """Merges two lists."""
         return Seats(self.taken | other.taken, self.replaced | other.replaced)
 

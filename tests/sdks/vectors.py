@@ -152,7 +152,7 @@ def _turn(live: LiveState, operations: list[tuple[Any, ...]], *, fails: bool) ->
         for name, *arguments in operations:
             # In the other languages, `remove` ignores a missing element, like Python's `discard`.
             getattr(live, "discard" if (live.type_name, name) == ("ORSet", "remove") else name)(*arguments)
-    except (ValueError, CrdtError):
+    except ValueError, CrdtError:
         live.roll_back()
         return {**step, "refused": True}
     if fails:

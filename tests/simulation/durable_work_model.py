@@ -60,7 +60,7 @@ class Net(NamedTuple):
     def may_replace(self, v: int, u: int, has: dict[str, bool]) -> bool:
         return (v, u) in self.dead and (v in self.current or not has["verdict"])
 
-    def caught_up(self, v: int, has: dict[str, bool]) -> "Net":
+    def caught_up(self, v: int, has: dict[str, bool]) -> Net:
         if v in self.current:
             return self
         dead = frozenset(pair for pair in self.dead if pair[0] != v or not has["verdict"])
@@ -148,14 +148,14 @@ class Call(NamedTuple):
                     awaits = (w, previous) if has["acquire"] and previous != w else ()
                     yield f"n{v} transfers the queue to n{w}", self.move(v, w, w, has)._replace(awaits=awaits)
 
-    def pull(self, v: int, w: int, net: Net) -> "Call":
+    def pull(self, v: int, w: int, net: Net) -> Call:
         removed = self.removed | {v} if w in self.removed else self.removed
         late = self.late | self.net.gone() if len(removed) > 1 else self.late
         seen = put(self.seen, v, max(self.seen[v], self.seen[w]))
         awaits = () if self.awaits == (v, w) else self.awaits
         return self._replace(net=net, seen=seen, removed=removed, late=late, awaits=awaits)
 
-    def move(self, v: int, w: int, to: int, has: dict[str, bool]) -> "Call":
+    def move(self, v: int, w: int, to: int, has: dict[str, bool]) -> Call:
         owner = (self.owner[0] + 1, to)
         net = self.net._replace(current=self.net.current - {to}) if has["acquire"] else self.net
         seen = put(put(self.seen, v, owner), w, owner)
@@ -324,13 +324,13 @@ class Job(NamedTuple):
                 elif not is_sure:
                     yield f"n{w} confirms that n{v} owns it", after
 
-    def write(self, v: int, r: Record, **changes: Any) -> "Job":
+    def write(self, v: int, r: Record, **changes: Any) -> Job:
         """Stores a record at node v, which stops its handler if the job has ended or has another owner."""
         r = max(r, self.records[v])
         running = self.running if r.owner == v and not r.outcome else self.running - {v}
         return self._replace(records=put(self.records, v, r), running=running, **changes)
 
-    def ballot(self, v: int, w: int, has: dict[str, bool], outcome: str = "") -> "Job":
+    def ballot(self, v: int, w: int, has: dict[str, bool], outcome: str = "") -> Job:
         """A compare-and-set: v and w promise a new ballot, and v rewrites the greatest record that they have."""
         ballot, r = max(self.promised) + 1, max(self.records[v], self.records[w])
         after = self._replace(promised=put(put(self.promised, v, ballot), w, ballot), sure=self.sure - {v})
@@ -341,7 +341,7 @@ class Job(NamedTuple):
             return after._replace(wrong=f"n{r.owner} loses the job, and has never failed")
         return after.write(v, Record(ballot, 0, v, r.outcome or outcome))
 
-    def tell(self, outcome: str, gone: frozenset = NONE) -> "Job":
+    def tell(self, outcome: str, gone: frozenset = NONE) -> Job:
         wrong = f"clients got {self.told!r}, then {outcome!r}" if self.told not in ("", outcome) else ""
         return self._replace(told=outcome, late=self.late | gone, wrong=wrong)
 

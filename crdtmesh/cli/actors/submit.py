@@ -96,6 +96,6 @@ async def _earlier_failure(client: Client, job_id: str) -> str | None:
 
     try:
         state = await ask(client.job(job_id), JobRequest(id=job_id, at_once=True))
-    except (UnknownJob, Forbidden):
+    except UnknownJob, Forbidden:
         return None
     return getattr(error_in(state), "reason", "") if state.phase == "failed" else None

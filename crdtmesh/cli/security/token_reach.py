@@ -37,7 +37,7 @@ def uninformed_members(config: NodeConfig) -> Uninformed | None:
         if not (is_named or os.path.exists(config.socket_path)):
             return None
         return asyncio.run(_ask(own_endpoint() if is_named else f"unix:{config.socket_path}", config.cluster))
-    except (MeshError, ValueError):
+    except MeshError, ValueError:
         return None
 
 

@@ -285,7 +285,7 @@ async def _wait_for_node(address: str, timeout_s: float, *, is_told: bool) -> No
         left_s = max(round(timeout_s - (tried_at - began_at), 2), min(timeout_s, ATTEMPT_S_MIN))
         try:
             channel = await open_channel(address, timeout_s=left_s)
-        except (NodeTooOld, NotTrusted):
+        except NodeTooOld, NotTrusted:
             raise
         except NotConnected as error:
             now = loop.time()

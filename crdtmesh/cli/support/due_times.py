@@ -55,7 +55,7 @@ def _parse_time(text: str) -> datetime:
     try:
         written = datetime.fromisoformat(bare)
         time = datetime.fromtimestamp(written.timestamp(), UTC).astimezone()
-    except (ValueError, OverflowError, OSError):
+    except ValueError, OverflowError, OSError:
         raise invalid from None
     shown = time.isoformat(" ", "seconds")
     if time < datetime.now(UTC) - _PAST_TOLERANCE:

@@ -87,7 +87,7 @@ class HybridClock:
         """The last bound that `renew_bound` returned, or the initial bound. The next run's clock starts from it."""
         return self._bound_ms
 
-    def copy(self) -> "HybridClock":
+    def copy(self) -> HybridClock:
         """Returns an independent copy. To advance this clock to the copy's time later, call `observe`."""
         copied = HybridClock(self.replica_id, drift_ms_max=self._drift_ms_max, bound_ms=self._bound_ms)
         copied._time = self._time

@@ -185,7 +185,7 @@ class Node:
             else:
                 yield from child.all_facts()
 
-    def child(self, step: Step) -> "Node | None":
+    def child(self, step: Step) -> Node | None:
         """Returns the child at a step, or None. A leaf is first converted to a `Node` in place."""
         found = self.has(step)
         if not isinstance(found, tuple):
@@ -197,13 +197,13 @@ class Node:
         self.attach(step, node)
         return node
 
-    def has(self, step: Step) -> "Node | Leaf | None":
+    def has(self, step: Step) -> Node | Leaf | None:
         """Returns the child at a step without converting a leaf, or None if there is no child."""
         return self.keys.get(step) if isinstance(step, str) else self.elements.get(step)
 
     # --- tree maintenance
 
-    def attach(self, step: Step, child: "Node | Leaf") -> None:
+    def attach(self, step: Step, child: Node | Leaf) -> None:
         """Adds or replaces the child at a step."""
         if isinstance(step, str):
             if self.keys is _NO_KEYS:
@@ -305,7 +305,7 @@ class Facts:
         """Whether the tree is already built, so that `root` is cheap."""
         return self._root is not None
 
-    def absorb(self, context: CausalContext, delta: Delta["Facts"]) -> list[Fact]:
+    def absorb(self, context: CausalContext, delta: Delta[Facts]) -> list[Fact]:
         """Join a delta into this document in place.
 
         Returns:

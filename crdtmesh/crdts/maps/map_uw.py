@@ -204,7 +204,7 @@ def _joined(kind: DataType[Any], contents: Iterable[bytes], table: ReplicaTable)
     return Delta(store, context)
 
 
-def _require_held(name: str, error: type[InvalidOperation] | type[CodecError]) -> None:
+def _require_held(name: str, error: type[InvalidOperation | CodecError]) -> None:
     if name in _NOT_HELD:
         raise error(f"UWMap can't hold a {name}: {_NOT_HELD[name]}")
 

@@ -99,7 +99,7 @@ class MixedMap(NestedType):
         self._carry_out(changes, waiting, mutation)
         return changes.delta()
 
-    def _carry_out(self, changes: Changes[Nested], waiting: "Waiting", mutation: Mutation) -> None:
+    def _carry_out(self, changes: Changes[Nested], waiting: Waiting, mutation: Mutation) -> None:
         if not waiting:
             return
         store = changes.store()  # read once, because updates of different entries do not affect each other

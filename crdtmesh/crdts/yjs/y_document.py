@@ -105,7 +105,7 @@ class Updates:
         chosen = [found[at][0] for at in wasteful([known for _, known in found], deleted)]
         return [(dots, update) for dots in chosen if (update := put_together(self.live, dots)) is not None]
 
-    def absorb(self, context: CausalContext, delta: Delta["Updates"]) -> bool:
+    def absorb(self, context: CausalContext, delta: Delta[Updates]) -> bool:
         """Joins a delta in place, and returns whether anything changed."""
         require_same_table(context, delta.context)
         live, theirs = self.live, delta.store.live

@@ -66,7 +66,7 @@ class Coverage:
         """Returns whether any of the given clock ranges, by client, overlaps a covered item."""
         return meet(written, self._written)
 
-    def clashes(self, update: Update, but: "Coverage") -> bool:
+    def clashes(self, update: Update, but: Coverage) -> bool:
         """Returns whether any item of an update is covered here but not by `but`."""
         return any(
             outside(self._written.get(client, ()), *span) != [span]

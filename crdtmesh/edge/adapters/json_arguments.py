@@ -84,7 +84,7 @@ def as_json(
     name = type_url.rpartition("/")[2]
     try:
         message_class = GetMessageClass(types.FindMessageTypeByName(name))
-    except (KeyError, TypeError):
+    except KeyError, TypeError:
         return type_url, payload
     try:
         message = _parse(message_class, payload)

@@ -23,7 +23,7 @@ def has_more_values(kind: Descriptor, payload: bytes, limit: int) -> bool:
     """Whether the count exceeds a limit. It stops there, or at malformed bytes, which are left to the parser."""
     try:
         return any(total > limit for total in accumulate(_counts(kind, memoryview(payload), {})))
-    except (IndexError, RecursionError):
+    except IndexError, RecursionError:
         return False
 
 

@@ -34,7 +34,7 @@ class Served(Protocol):
 
     def answers(
         self, method: MethodDescriptor, requests: AsyncIterator[Message], call: ContractCall, timeout_ms: Any
-    ) -> AsyncGenerator[Answer, None]:
+    ) -> AsyncGenerator[Answer]:
         """Yields the answers of a streaming call. There is at most one unless the method is server-streaming."""
 
     def output(self, method: MethodDescriptor, answer: Answer) -> bytes | CallFailure:
@@ -129,7 +129,7 @@ def _metadata(fields: Mapping[str, str]) -> tuple[tuple[str, str | bytes], ...]:
     return tuple((name, bytes_of(value) if name.endswith(BINARY_SUFFIX) else value) for name, value in fields.items())
 
 
-async def _read(messages: AsyncIterator[Message], context: CallerContext) -> AsyncGenerator[Message, None]:
+async def _read(messages: AsyncIterator[Message], context: CallerContext) -> AsyncGenerator[Message]:
     """Yields the messages of a stream. Aborts the call if one cannot be parsed."""
     try:
         async for message in messages:

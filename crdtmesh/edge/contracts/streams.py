@@ -42,7 +42,7 @@ _ENDED_AT_HOST: Final = frozenset(
 _closing: Final[set[asyncio.Future[Answer]]] = set()
 
 
-async def each_of(requests: Iterable[Message]) -> AsyncGenerator[Message, None]:
+async def each_of(requests: Iterable[Message]) -> AsyncGenerator[Message]:
     """Yields requests that have already been received."""
     for request in requests:
         yield request
@@ -55,7 +55,7 @@ def until(left_ms: int) -> Callable[[], int]:
     return lambda: max(1, int((ends_s - now_s()) * 1_000)) if left_ms else 0
 
 
-async def _behind(first: Awaitable[Message | None], more: AsyncIterator[Message]) -> AsyncGenerator[Message, None]:
+async def _behind(first: Awaitable[Message | None], more: AsyncIterator[Message]) -> AsyncGenerator[Message]:
     """Yields all requests of a call whose first request is already being read."""
     request = await first
     while request is not None:
@@ -101,7 +101,7 @@ class Prefetches:
 
 def answers(
     ask: Ask, requests: AsyncIterator[Message], call: ContractCall, *, is_early: bool = False
-) -> AsyncGenerator[Answer, None]:
+) -> AsyncGenerator[Answer]:
     """Yields the answers to all requests of a call. A failure ends them.
 
     Args:
@@ -113,7 +113,7 @@ def answers(
     return (_early if is_early else _one_by_one)(ask, requests, call)
 
 
-async def _early(ask: Ask, requests: AsyncIterator[Message], call: ContractCall) -> AsyncGenerator[Answer, None]:
+async def _early(ask: Ask, requests: AsyncIterator[Message], call: ContractCall) -> AsyncGenerator[Answer]:
     first = asyncio.ensure_future(anext(requests, None))
     requests = _behind(first, requests)
     try:
@@ -136,7 +136,7 @@ async def _early(ask: Ask, requests: AsyncIterator[Message], call: ContractCall)
         first.cancel()
 
 
-async def _one_by_one(ask: Ask, requests: AsyncIterator[Message], call: ContractCall) -> AsyncGenerator[Answer, None]:
+async def _one_by_one(ask: Ask, requests: AsyncIterator[Message], call: ContractCall) -> AsyncGenerator[Answer]:
     is_first = True
     async for request in requests:
         async with contextlib.aclosing(_answers(ask, request, requests, call)) as found:
@@ -149,7 +149,7 @@ async def _one_by_one(ask: Ask, requests: AsyncIterator[Message], call: Contract
         is_first = False
 
 
-async def last_of(found: AsyncGenerator[Answer, None]) -> AsyncGenerator[Answer, None]:
+async def last_of(found: AsyncGenerator[Answer]) -> AsyncGenerator[Answer]:
     """Reduces answers to a single response: the failure if there is one, or else the last answer with a value."""
     kept: Answer | None = None
     async with contextlib.aclosing(found):
@@ -162,7 +162,7 @@ async def last_of(found: AsyncGenerator[Answer, None]) -> AsyncGenerator[Answer,
 
 async def _answers(
     ask: Ask, request: Message | None, more: AsyncIterator[Message], call: ContractCall
-) -> AsyncGenerator[Answer, None]:
+) -> AsyncGenerator[Answer]:
     """Yields the answers of one invocation of the action, and passes it further requests if it asks for them."""
     name = secrets.token_hex(8)
     loop = asyncio.get_running_loop()

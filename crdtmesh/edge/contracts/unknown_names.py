@@ -118,7 +118,7 @@ def _packed_type(kind: Descriptor, document: dict[str, Any]) -> Descriptor:
     """Returns the type that the JSON of an `Any` names, or `kind` if no file declares it."""
     try:
         found: Descriptor = kind.file.pool.FindMessageTypeByName(str(document.get(_TYPE_KEY)).rpartition("/")[2])
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         return kind
     return found
 

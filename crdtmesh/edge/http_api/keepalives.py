@@ -20,7 +20,7 @@ class Silence:
     """Says that `KEEPALIVE_S` have passed without an answer."""
 
 
-async def with_silences(answers: AsyncGenerator[Answer, None]) -> AsyncGenerator[Answer | Silence, None]:
+async def with_silences(answers: AsyncGenerator[Answer]) -> AsyncGenerator[Answer | Silence]:
     """Yields the answers of a stream, and a `Silence` for each quiet interval."""
     async with contextlib.aclosing(answers):
         while True:

@@ -12,9 +12,7 @@ from crdtmesh.edge.access import Access
 from crdtmesh.edge.http_api.request import Request
 
 
-async def while_authorized(
-    access: Access, pieces: AsyncGenerator[bytes, None], request: Request
-) -> AsyncGenerator[bytes, None]:
+async def while_authorized(access: Access, pieces: AsyncGenerator[bytes], request: Request) -> AsyncGenerator[bytes]:
     """Yields the pieces of a stream, and aborts the connection if the reader's token is revoked or expires."""
     with access.lasting(request.transport.abort):
         async with contextlib.aclosing(pieces):

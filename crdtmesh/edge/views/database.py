@@ -129,7 +129,7 @@ class Database:
         self._deadline_s, cursor = deadline_s, self._connection.cursor()
         try:
             return self._response(view, GetMessageClass(method.output_type)(), cursor.execute(view.sql, bound))
-        except (sqlite3.DataError, MemoryError):
+        except sqlite3.DataError, MemoryError:
             raise QueryFailed("LIMIT_REACHED", f"the query of {view.action} needs too much memory") from None
         except sqlite3.Error as error:
             if self._is_late():

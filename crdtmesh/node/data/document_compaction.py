@@ -91,7 +91,7 @@ class DocumentCompaction:
         except SnapshotInUse:  # a turn of the document's actor is running
             self._later(STEP_S, lambda: self._check(key))
             return
-        except (CrdtError, ReplicationError):  # the disk has failed, which the node reports
+        except CrdtError, ReplicationError:  # the disk has failed, which the node reports
             self._waiting.discard(key)
             return
         if done.touched:

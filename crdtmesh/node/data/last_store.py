@@ -40,7 +40,7 @@ def follow_store(files: NodeFiles, disk_id: str, *, is_fresh: bool) -> None:
 def _read(files: NodeFiles) -> dict[str, Any]:
     try:
         return dict(json.loads(files.read(LAST_STORE) or b"{}"))
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return {}
 
 

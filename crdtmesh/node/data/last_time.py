@@ -23,7 +23,7 @@ def read(files: NodeFiles) -> int | None:
     """Returns the stored time in Unix milliseconds, or None if the store's bound applies."""
     try:
         return int(files.read(LAST_TIME) or b"")
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
 
 

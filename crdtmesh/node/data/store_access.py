@@ -45,7 +45,7 @@ class DatabaseNote(NamedTuple):
         try:
             found = json.loads((directory / DATABASE_NOTE).read_bytes())
             return cls(str(found["url"]), str(found["node"]), int(found["store"]), int(found["commits"]))
-        except (OSError, ValueError, KeyError, TypeError):
+        except OSError, ValueError, KeyError, TypeError:
             return None
 
     def write(self, directory: Path) -> None:

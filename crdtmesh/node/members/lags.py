@@ -202,7 +202,7 @@ def _read(answer: bytes) -> dict[bytes, int] | None:
     """Returns the version vector in a peer's response, or None if it is malformed."""
     try:
         told = msgpack.unpackb(answer, raw=True)
-    except (ValueError, msgpack.UnpackException):
+    except ValueError, msgpack.UnpackException:
         return None
     if not isinstance(told, dict) or not all(type(run) is bytes and type(n) is int for run, n in told.items()):
         return None

@@ -70,7 +70,7 @@ async def transfer_rights(
             if not must_keep and (heirs := await _transfer_all(engine, peers, voters, list(rights), wall_ms)):
                 logs.event(_LOG, logging.INFO, "rights.handed_on", counters=len(rights), peer=",".join(heirs))
                 return len(rights)
-    except (CommitLost, TimeoutError):
+    except CommitLost, TimeoutError:
         pass  # a disk failure is logged elsewhere
     if will_return:  # no fault: when a whole cluster stops, its last nodes find no heir
         logs.event(_LOG, logging.INFO, "rights.kept", counters=len(rights))

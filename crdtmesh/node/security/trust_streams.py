@@ -86,7 +86,7 @@ async def exchange(trust: Trust, endpoint: gossip.Endpoint, signing_request: byt
         if not signing_request and trust.lacks_key != response.message.lacks_key:
             # The key needs a second round, because its receiver must first report that it has stored the records.
             response = await _request(trust, endpoint, response, b"")
-    except (OSError, EOFError, TlsFailed, IdentityError):
+    except OSError, EOFError, TlsFailed, IdentityError:
         return None
     return None if trust.is_banned(response.peer) else response
 

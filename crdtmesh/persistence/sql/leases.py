@@ -83,7 +83,7 @@ class Listing(NamedTuple):
         """All stores."""
         return [*self.held, *self.unheld]
 
-    def where(self, is_wanted: Callable[[StoreRow], bool]) -> "Listing":
+    def where(self, is_wanted: Callable[[StoreRow], bool]) -> Listing:
         """Returns the stores that meet a condition."""
         return Listing([*filter(is_wanted, self.held)], [*filter(is_wanted, self.unheld)])
 

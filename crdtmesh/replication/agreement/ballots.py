@@ -30,7 +30,7 @@ class Ballot(NamedTuple):
     counter: int
     replica_id: bytes
 
-    def preempts(self, other: "Ballot") -> bool:
+    def preempts(self, other: Ballot) -> bool:
         """Returns whether a voter that has promised `other` may promise this ballot.
 
         The counter must be strictly greater; the replica id does not break ties. A register's version is derived from

@@ -48,7 +48,7 @@ class FoldRecord(NamedTuple):
     last: int
     events: int
 
-    def conflicts_with(self, other: "FoldRecord") -> bool:
+    def conflicts_with(self, other: FoldRecord) -> bool:
         """Returns whether both runs may have folded the same totals."""
         is_rival = self.node == other.node and self.run != other.run
         return is_rival and self.first <= other.last and other.first <= self.last

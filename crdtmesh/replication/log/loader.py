@@ -34,7 +34,7 @@ from crdtmesh.replication.state.shards.systems import Systems
 
 def load_rows(
     loaded: Iterable[Loaded], systems: Systems, checkpoints: Checkpoints, replay: Callable[[bytes], None]
-) -> "RowLoader":
+) -> RowLoader:
     """Loads the records of a store: first the state rows, then the log.
 
     Args:

@@ -58,7 +58,7 @@ class BootstrapStatus(NamedTuple):
         disk_tag = self.first_voter.rpartition(".")[2]
         return self == single_node_status(name, self.step, disk_tag)
 
-    def yields_to(self, other: "BootstrapStatus") -> bool:
+    def yields_to(self, other: BootstrapStatus) -> bool:
         """Returns whether this mesh must dissolve and join the other mesh.
 
         A single-node mesh joins a multi-node mesh, or a single-node mesh that has run for longer. At equal age, the

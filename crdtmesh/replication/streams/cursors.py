@@ -91,6 +91,6 @@ def fields_of(text: str, kinds: tuple[type, ...]) -> Any:
     bare = text.strip()
     try:
         fields = unpacked(base64.b64decode(bare + "=" * (-len(bare) % 4), altchars=b"-_", validate=True))
-    except (ValueError, CodecError):
+    except ValueError, CodecError:
         return None
     return fields if isinstance(fields, tuple) and tuple(map(type, fields)) == kinds else None

@@ -29,7 +29,7 @@ class PartTable:
         self._type_name = type_name
         self._buckets: list[Parts] = [{}] * _BUCKETS if buckets is None else buckets
 
-    def replaced(self, keys: Sequence[PlainValue], value: Any) -> "PartTable":
+    def replaced(self, keys: Sequence[PlainValue], value: Any) -> PartTable:
         """Returns a table without these keys or elements, and with all those of `value`."""
         is_set = self._type_name in SETS
         removed: Sequence[Any] = encode_all(keys) if is_set else keys
@@ -47,7 +47,7 @@ class PartTable:
         """Returns the whole value."""
         return self._assembled(self._buckets)
 
-    def unshared(self, other: "PartTable") -> PlainValue:
+    def unshared(self, other: PartTable) -> PlainValue:
         """Returns the value without the parts that it shares with another table. The rest may differ, or be equal."""
         return self._assembled(
             [

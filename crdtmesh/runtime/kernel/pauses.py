@@ -38,7 +38,7 @@ class Selector(NamedTuple):
     is_declared: bool = False
 
     @property
-    def names(self) -> "Selector":
+    def names(self) -> Selector:
         """The selector as an operator writes it, whether or not its actor is declared. It identifies a pause."""
         return self._replace(is_declared=False)
 

@@ -151,15 +151,15 @@ class Turn:
     origin = Origin.PLAIN
     kind = TurnKind.HANDLER
     phase = TurnPhase.QUEUED
-    activation: "Activation | None" = None
+    activation: Activation | None = None
     queued_ns = 0
     sent_ns = 0
-    peer: "Peer | None" = None
+    peer: Peer | None = None
     forwarded_ns = 0
     is_one_way = False
     is_existing_only = False
     is_void = False
-    predecessor: "Turn | None" = None
+    predecessor: Turn | None = None
     projection_pass = 0
     is_cut_short = False
     is_recalled = False
@@ -168,27 +168,27 @@ class Turn:
     type_url = ""
     payload = b""
     failure: CallFailure | None = None
-    update: "Update | None" = None
+    update: Update | None = None
     operation_id = ""
     ids_ms = 0
     node = ""
-    write_level: "Level | None" = None
-    run: "EventRun | None" = None
-    workflow: "Workflow | None" = None
+    write_level: Level | None = None
+    run: EventRun | None = None
+    workflow: Workflow | None = None
     tried: tuple[str, ...] = ()
     # The expired entries for which it has waited, and whether its level demands a read that it has not got.
-    awaited_keys: "tuple[EntryKey, ...]" = ()
+    awaited_keys: tuple[EntryKey, ...] = ()
     lacks_read = False
     place_until_ns = 0
     stamp = NO_STAMP
     read_check_ns = 0
-    ballots: Mapping["EntryKey", "Ballot"] = MappingProxyType({})
-    outbox_calls: "tuple[DurableCall, ...]" = ()
+    ballots: Mapping[EntryKey, Ballot] = MappingProxyType({})
+    outbox_calls: tuple[DurableCall, ...] = ()
     outbox_names = ""
     outbox_outline = b""
-    to_relay: "tuple[DurableCall, ...]" = ()
+    to_relay: tuple[DurableCall, ...] = ()
     answer = NO_ANSWER
-    retry_records: "tuple[Part, ...]" = ()
+    retry_records: tuple[Part, ...] = ()
     has_generated_id = False
     is_repeat = False
     is_deletion = False
@@ -196,8 +196,8 @@ class Turn:
     has_work_ended = False
     replayed_call = ""
     called: tuple[ActorAddress, ...] = ()
-    large_update: "Update | None" = None
-    to_confirm: "tuple[UnconfirmedEvents | UnconfirmedOffsets | UnconfirmedRows, ...]" = ()
+    large_update: Update | None = None
+    to_confirm: tuple[UnconfirmedEvents | UnconfirmedOffsets | UnconfirmedRows, ...] = ()
 
     def __init__(self, number: int, caller: Caller | None, call: CallTuple, deadline_ns: int) -> None:
         self.number = number
@@ -316,7 +316,7 @@ class Turn:
         return IdSource.JOB if nested is not None and nested.is_of_job else IdSource.NESTED
 
     @property
-    def store_level(self) -> "Level | None":
+    def store_level(self) -> Level | None:
         """The level at which a client wants its durable call, job or message stored; None for the local disk."""
         extra = self.extra
         return None if extra is None or extra.is_kept else level_in(extra.metadata, STORE_METADATA)
@@ -428,7 +428,7 @@ class Activation:
         "written_version",
     )
 
-    def __init__(self, definition: ActorDefinition, host: "Host", *, now_ns: int) -> None:
+    def __init__(self, definition: ActorDefinition, host: Host, *, now_ns: int) -> None:
         address = definition.address
         type_name = definition.entry_type
         self.definition = definition
@@ -539,7 +539,7 @@ class Activation:
             self.unconfirmed = None
 
     @property
-    def to_confirm(self) -> "tuple[UnconfirmedEvents | UnconfirmedOffsets | UnconfirmedRows, ...]":
+    def to_confirm(self) -> tuple[UnconfirmedEvents | UnconfirmedOffsets | UnconfirmedRows, ...]:
         """The data that the latest write embedded in the actor's state: history events, offsets and view rows.
 
         Call `confirm` on each item once a majority has that write. Only then may the data be moved out of the state,

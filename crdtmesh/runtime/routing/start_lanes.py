@@ -67,7 +67,7 @@ class Lane:
             self._by_template[template] = actors
         return actor
 
-    def move_to(self, other: "Lane") -> None:
+    def move_to(self, other: Lane) -> None:
         """Moves all actors to the end of another lane."""
         for template, actors in self._by_template.items():
             other._by_template.setdefault(template, deque()).extend(actors)

@@ -76,7 +76,7 @@ class OpaqueState(NamedTuple):
     data: bytes = b""
     tags: Mapping[str, str] = MappingProxyType({})
 
-    def followed_by(self, later: "OpaqueState") -> "OpaqueState":
+    def followed_by(self, later: OpaqueState) -> OpaqueState:
         """Returns the state after a turn that returned `later`. If `later` has no state, only the tags are replaced."""
         return later if later.type_url else later._replace(type_url=self.type_url, data=self.data)
 

@@ -113,7 +113,7 @@ class Record(NamedTuple):
         marking_process, _, marking_number = self.mark.partition(".")
         return process != marking_process or int(number) <= int(marking_number)
 
-    def after(self, attempt: Attempt, *, has_route: bool = False) -> "Record":
+    def after(self, attempt: Attempt, *, has_route: bool = False) -> Record:
         """Returns the record once an attempt has been applied."""
         confirmed = {receipt[:CALL_CHARS] for receipt in attempt.confirmed}
         kept = [receipt for receipt in self.receipts if receipt[:CALL_CHARS] not in confirmed]

@@ -120,7 +120,7 @@ def appliers_of(actor_class: type) -> Appliers:
 
 
 def _event_of(method: Any) -> type:
-    try:  # from Python 3.14, the signature evaluates annotations too
+    try:  # the signature evaluates annotations too
         parameters = list(inspect.signature(method).parameters) if inspect.isfunction(method) else []
         if len(parameters) != 3 or inspect.iscoroutinefunction(method) or inspect.isgeneratorfunction(method):
             raise DefinitionError("expected a plain method with (self, state, event)")

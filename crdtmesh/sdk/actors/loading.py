@@ -76,10 +76,8 @@ def _imported(name: str, directory: str) -> ModuleType:
         ) from error
     # report `sys.exit` at import as a definition error too, because a restart would not help
     except (Exception, SystemExit) as error:
-        # Before Python 3.11.4, null bytes in a source file raise ValueError instead of SyntaxError.
-        hint = "; save the file as UTF-8" if "source code string cannot contain null" in str(error) else ""
         raise DefinitionError(
-            f"module {name!r} can't be imported: {_place(error, directory)}{type(error).__name__}: {error}{hint}"
+            f"module {name!r} can't be imported: {_place(error, directory)}{type(error).__name__}: {error}"
         ) from error
 
 

@@ -1,13 +1,13 @@
-"""Reads the annotations of users' methods in the same way on every version of Python.
+"""Reads the annotations of users' methods.
 
-From Python 3.14, an annotation needs no quotes to name something that does not exist at run time. The standard
-functions then raise `NameError` before they look at the names that their caller supplies.
+An annotation needs no quotes to name something that does not exist at run time. The standard functions then
+raise `NameError` before they look at the names that their caller supplies.
 """
 
 from __future__ import annotations
 
 import inspect
-import sys
+from annotationlib import Format, get_annotations
 from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any
@@ -22,14 +22,10 @@ def hints_of(method: Callable[..., Any], *, include_extras: bool = False) -> dic
     Raises:
         NameError: an annotation names something else that is unknown.
     """
+    inner = inspect.unwrap(method)
+    deferred = SimpleNamespace(
+        __annotations__=get_annotations(method, format=Format.FORWARDREF),
+        __type_params__=getattr(inner, "__type_params__", ()),
+    )
     supplied = {"Context": Context}
-    if sys.version_info >= (3, 14):
-        from annotationlib import Format, get_annotations
-
-        inner = inspect.unwrap(method)
-        deferred = SimpleNamespace(
-            __annotations__=get_annotations(method, format=Format.FORWARDREF),
-            __type_params__=getattr(inner, "__type_params__", ()),
-        )
-        return resolved_hints(deferred, getattr(inner, "__globals__", {}), supplied, include_extras=include_extras)
-    return resolved_hints(method, None, supplied, include_extras=include_extras)
+    return resolved_hints(deferred, getattr(inner, "__globals__", {}), supplied, include_extras=include_extras)

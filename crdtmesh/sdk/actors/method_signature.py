@@ -3,15 +3,11 @@
 from __future__ import annotations
 
 import inspect
-import sys
+from annotationlib import Format
 from collections.abc import Callable
 from typing import Any
 
 
 def signature_of(method: Callable[..., Any]) -> inspect.Signature:
     """Returns a method's signature, even if an annotation names something unknown."""
-    if sys.version_info >= (3, 14):
-        from annotationlib import Format
-
-        return inspect.signature(method, annotation_format=Format.FORWARDREF)
-    return inspect.signature(method)
+    return inspect.signature(method, annotation_format=Format.FORWARDREF)

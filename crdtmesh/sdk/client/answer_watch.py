@@ -16,7 +16,7 @@ from crdtmesh.wire.tags import ON_CANCEL_METADATA, ON_OPEN_METADATA
 
 async def watched(
     nodes: Dialer, request: protocol_pb2.InvocationRequest, *, on_open: str, on_cancel: str, hosts_timeout_s: float
-) -> AsyncGenerator[tuple[str, bytes], None]:
+) -> AsyncGenerator[tuple[str, bytes]]:
     """Yields an action's results as type URL and bytes. Repeats are dropped, and a slow reader skips results.
 
     Args:

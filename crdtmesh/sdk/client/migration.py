@@ -167,7 +167,7 @@ class Migration:
         for pause_s in _PAUSES_S:
             try:
                 return await self._client.invoke(self._system, name, MIGRATE_ACTION, argument, parent=parent)
-            except (HandlerError, InvalidOperation, InvalidRequest, Forbidden):
+            except HandlerError, InvalidOperation, InvalidRequest, Forbidden:
                 raise
             except CallError:
                 await asyncio.sleep(pause_s)

@@ -94,7 +94,7 @@ def _serialized_json(value: dict[str, Any], stored: JsonState) -> Any:
     try:
         text = json.dumps(fields, ensure_ascii=False, allow_nan=False, separators=(",", ":"))
         return stored.type_url, payloads.wrap(text.encode()), stored.tags
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return value  # the node refuses it, and says why
 
 

@@ -46,7 +46,7 @@ class HistoryEvent(NamedTuple):
 
 async def history_pages(
     unary: Unary, actor: ActorRef, after: int, *, follow: bool, timeout_s: float, is_own: bool = False
-) -> AsyncGenerator[actors_pb2.HistoryResponse, None]:
+) -> AsyncGenerator[actors_pb2.HistoryResponse]:
     """Yields the pages of a history after a sequence number. `is_own` means that the actor itself is reading.
 
     Raises:
@@ -85,7 +85,7 @@ async def history_pages(
 
 async def history_of(
     unary: Unary, actor: ActorRef, after: int, *, follow: bool, timeout_s: float
-) -> AsyncGenerator[HistoryEvent, None]:
+) -> AsyncGenerator[HistoryEvent]:
     """The events of an actor; see `Client.history`."""
     async for page in history_pages(unary, actor, after, follow=follow, timeout_s=timeout_s):
         for event in page.events:

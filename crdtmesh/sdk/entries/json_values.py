@@ -133,6 +133,6 @@ def _any_json(packed: AnyMessage, types: DescriptorPool | None = None) -> dict[s
 
     try:
         fields: dict[str, Any] = MessageToDict(packed, descriptor_pool=types)
-    except (TypeError, SerializeToJsonError, DecodeError, RecursionError):
+    except TypeError, SerializeToJsonError, DecodeError, RecursionError:
         return _packed(packed.type_url, packed.value)
     return fields

@@ -151,7 +151,7 @@ def _name(type_url: str) -> str:
 def _bytes(packed: Mapping[str, Any]) -> bytes:
     try:
         return base64.b64decode(packed[_BYTES], validate=True)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         raise ValueError(f'"base64": expected base64 text, got {packed[_BYTES]!r:.64}') from None
 
 
@@ -180,7 +180,7 @@ def _has_unknown_fields(stored: PackedMessage, types: DescriptorPool | None) -> 
     try:
         kind = (types or Default()).FindMessageTypeByName(_name(stored[_TYPE]))
         size_bytes = GetMessageClass(kind).FromString(_bytes(stored)).ByteSize()
-    except (DecodeError, KeyError):
+    except DecodeError, KeyError:
         return False  # a damaged state may be replaced, and the node refuses another type
     fields = _fields(stored, types)
     return fields is None or len(_serialized(stored[_TYPE], fields, types)) < size_bytes

@@ -54,7 +54,7 @@ def time_from(name: str, text: Any, *, is_local: bool = False) -> datetime | Non
         time = datetime.fromisoformat(bare)
         if not _NUMBER.fullmatch(bare) and (is_local or time.tzinfo is not None):
             return time.astimezone(UTC)
-    except (AttributeError, ValueError, OverflowError, OSError):
+    except AttributeError, ValueError, OverflowError, OSError:
         pass
     zone = "" if is_local else " with a zone"
     raise ValueError(f"{name}: expected a time{zone} such as 2030-12-31T17:00Z, got {text!r:.64}")

@@ -44,7 +44,7 @@ class HandlerTask:
     """
 
     def __init__(self, made: Any, context: Context[Any], *, may_batch: bool) -> None:
-        self._generator = _from_plain(made) if isinstance(made, Generator) else cast("AsyncGenerator[Any, None]", made)
+        self._generator = _from_plain(made) if isinstance(made, Generator) else cast("AsyncGenerator[Any]", made)
         self._context = context
         self._may_batch = may_batch
         self._variables = contextvars.copy_context()
@@ -167,7 +167,7 @@ class HandlerTask:
             await self._generator.aclose()
 
 
-async def _from_plain(made: Generator[Any, None, None]) -> AsyncGenerator[Any, None]:
+async def _from_plain(made: Generator[Any]) -> AsyncGenerator[Any]:
     with contextlib.closing(made):
         for value in made:
             yield value

@@ -64,7 +64,7 @@ class Requests(AsyncIterator[Any]):
         return output
 
 
-async def outputs_of(made: Any, requests: Requests) -> AsyncGenerator[Any, None]:
+async def outputs_of(made: Any, requests: Requests) -> AsyncGenerator[Any]:
     """Yields the responses of a client-streaming handler, and `WANTED` whenever it waits for a request.
 
     Args:
@@ -87,7 +87,7 @@ async def _run(made: Any, requests: Requests) -> None:
         if isinstance(made, Coroutine):
             await requests.emit(await made)
             return
-        async with contextlib.aclosing(cast("AsyncGenerator[Any, None]", made)) as answers:
+        async with contextlib.aclosing(cast("AsyncGenerator[Any]", made)) as answers:
             async for answer in answers:
                 await requests.emit(answer)
     except SystemExit as error:  # if it left this task, asyncio would stop the host's event loop

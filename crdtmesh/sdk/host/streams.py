@@ -55,7 +55,7 @@ class _Stream:
 
     def __init__(self, route: Route) -> None:
         self.route = route
-        self.handler: HandlerTask | AsyncGenerator[Any, None] | None = None
+        self.handler: HandlerTask | AsyncGenerator[Any] | None = None
         self.context: Context[Any] | None = None
         self.is_running = False
         self.requests = Requests() if route.action.reads_requests else None
@@ -197,9 +197,7 @@ def _take(requests: Requests, command: str, arguments: tuple[Any, ...]) -> tuple
     return (requests,) if command == "open" else ()
 
 
-def _start(
-    stream: _Stream, made: Any, own: Context[Any], threads: CallThreads
-) -> HandlerTask | AsyncGenerator[Any, None]:
+def _start(stream: _Stream, made: Any, own: Context[Any], threads: CallThreads) -> HandlerTask | AsyncGenerator[Any]:
     if stream.requests is not None:
         return outputs_of(made, stream.requests)
     if stream.route.record.spec.concurrency and isinstance(made, Generator):
@@ -209,7 +207,7 @@ def _start(
 
 
 async def _fill(
-    item: pb.StreamItem, handler: HandlerTask | AsyncGenerator[Any, None], own: Context[Any], *, is_stream: bool
+    item: pb.StreamItem, handler: HandlerTask | AsyncGenerator[Any], own: Context[Any], *, is_stream: bool
 ) -> Any:
     """Runs the handler up to its next response, puts that into `item`, and returns `item`.
 

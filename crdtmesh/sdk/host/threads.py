@@ -54,7 +54,7 @@ class CallThreads:
 
         return run
 
-    async def steps(self, made: Generator[Any, None, None], context: Context[Any]) -> AsyncGenerator[Any, None]:
+    async def steps(self, made: Generator[Any], context: Context[Any]) -> AsyncGenerator[Any]:
         """Yields the items of a streaming handler. All its steps run in one thread, which may own a cursor."""
         worker, variables = self._pool.take(), contextvars.copy_context()
         step = partial(next, made, _END)

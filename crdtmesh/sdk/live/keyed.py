@@ -27,7 +27,7 @@ class Keyed(Readable, MutableMapping[str, V]):
 
     def get(self, key: str, default: Any = None) -> Any:
         """The item under a key, or the default."""
-        return self[key] if key in self else default  # noqa: SIM401 - this is that `get`
+        return self[key] if key in self else default
 
     def pop(self, key: str, *default: Any) -> Any:
         """Removes a key and returns its item as plain data, or the default if the key is absent.

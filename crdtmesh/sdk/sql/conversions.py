@@ -38,7 +38,7 @@ def as_number(rounded: list[str], text: str) -> float | str:
     """
     try:
         exact, number = Decimal(text), float(text)
-    except (ArithmeticError, ValueError):
+    except ArithmeticError, ValueError:
         return text
     if not math.isfinite(number):
         return text
@@ -57,7 +57,7 @@ def in_utc(value: Any) -> Any:
         if time.tzinfo is None:
             return value
         seconds = time.astimezone(dt.UTC).replace(tzinfo=None).isoformat(timespec="seconds")
-    except (TypeError, ValueError, OverflowError):
+    except TypeError, ValueError, OverflowError:
         return value
     return f"{seconds}{''.join(_FRACTION.findall(value)[:1])}+00:00"
 

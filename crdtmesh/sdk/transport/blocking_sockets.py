@@ -68,7 +68,7 @@ class BlockingSocket:
         frame = len(data).to_bytes(HEADER_BYTES, "big") + data
         try:
             sent = self._socket.send(frame)
-        except (BlockingIOError, ConnectionError):
+        except BlockingIOError, ConnectionError:
             sent = 0
         if sent < len(frame):
             raise not_sent()

@@ -155,7 +155,7 @@ class Calls:
                 texts += (name, text)
             try:
                 size += sum([len(str.encode(text)) for text in texts])
-            except (TypeError, UnicodeEncodeError):
+            except TypeError, UnicodeEncodeError:
                 found = next(text for text in texts if not _can_travel(text))
                 raise PayloadError(
                     f"names and metadata of a call: text expected, without surrogates, got {found!r:.64}"

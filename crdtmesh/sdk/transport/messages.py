@@ -26,7 +26,7 @@ def message_of(kind: Callable[P, M], *values: P.args, **fields: P.kwargs) -> M:
     """
     try:
         return kind(*values, **fields)
-    except (TypeError, UnicodeEncodeError):
+    except TypeError, UnicodeEncodeError:
         _refuse_misfit(kind, fields)
         raise
 

@@ -90,7 +90,7 @@ class SocketPool(Generic[S]):
     async def _add(self) -> None:
         try:
             opened = await self._open_socket(self.channel)
-        except (grpc.aio.AioRpcError, OSError):
+        except grpc.aio.AioRpcError, OSError:
             opened = None
         if opened is None:
             self._misses = -_CALLS_UNTIL_RETRY

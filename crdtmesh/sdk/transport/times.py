@@ -26,7 +26,7 @@ def deadline_in(timeout: Duration, loop: asyncio.AbstractEventLoop | None = None
 
     Args:
         timeout: from now.
-        loop: the running loop, if known. Looking it up makes a system call up to Python 3.11.
+        loop: the client's loop, because a blocking client begins a call outside it.
 
     Raises:
         TypeError, ValueError: the timeout is no duration.

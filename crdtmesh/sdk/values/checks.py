@@ -333,7 +333,7 @@ def _dataclass_of(kind: type, scope: _Scope) -> Check:
             value = _known(value, checks)
         try:
             return make(**{name: checks[name](item) for name, item in value.items()})
-        except (KeyError, TypeError, ValueError):
+        except KeyError, TypeError, ValueError:
             pass  # fall through to the slower checks below, whose errors name the field
         value, dropped = split_ignored(value, checks)
         _check_field_names(kind, value, checks, required)

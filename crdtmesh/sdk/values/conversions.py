@@ -62,7 +62,7 @@ def _decimal(value: Any) -> decimal.Decimal:
     if type(value) in (str, int, float, decimal.Decimal):
         try:
             number = decimal.Decimal(str(value))
-        except (ArithmeticError, ValueError):
+        except ArithmeticError, ValueError:
             pass
         else:
             if type(value) is float and len(number.as_tuple().digits) > _FLOAT_DIGITS:
@@ -89,7 +89,7 @@ def _member_of(kind: type[enum.Enum]) -> Check:
             try:
                 # the constructor also accepts combined flags, and values that the enum's `_missing_` maps
                 return kind(value)
-            except (TypeError, ValueError):
+            except TypeError, ValueError:
                 # a member whose value changes type in JSON, such as a tuple or a Decimal
                 if (text := json.dumps(value, default=repr)) in by_text:
                     return by_text[text]

@@ -143,7 +143,7 @@ def is_read_by_validator(record: Record, source: dict[str, Any], name: str) -> b
 def _set_fields(kind: Any, source: dict[str, Any]) -> dict[str, Any] | None:
     try:
         return dict(kind.model_validate_json(json.dumps(source, default=base64_text)).model_dump(exclude_unset=True))
-    except (LookupError, TypeError, ValueError):
+    except LookupError, TypeError, ValueError:
         return None
 
 

@@ -140,7 +140,7 @@ async def _serve(
     result = failure = None
     try:
         result = await request()
-    except (Killed, KeyboardInterrupt):
+    except Killed, KeyboardInterrupt:
         raise
     except BaseException as error:
         failure = error

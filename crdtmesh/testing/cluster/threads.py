@@ -139,7 +139,7 @@ class LockstepThread:
             self._go.acquire()
             if not self._process.is_gone:
                 run()
-        except (Killed, NotSimulated):
+        except Killed, NotSimulated:
             pass
         except Exception as error:
             self._process.call_exception_handler({"message": "a thread has failed", "exception": error})

@@ -43,7 +43,7 @@ def values_within(kind: Any, rules: Sequence[Any], usual: Sequence[Any]) -> list
     def fits(value: Any) -> bool:
         try:
             check(value)
-        except (Mismatch, TypeError):  # a constraint of a union may not apply to this member
+        except Mismatch, TypeError:  # a constraint of a union may not apply to this member
             return False
         return True
 

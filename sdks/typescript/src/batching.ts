@@ -97,7 +97,7 @@ function split(method: DescMethod, data: Uint8Array, varying: number[]): SplitRe
   const path = `/${method.parent.typeName}/${method.name}`
   const shared: Uint8Array[] = []
   const rest: Uint8Array[] = []
-  for (const reader = new BinaryReader(data); reader.pos < reader.len; ) {
+  for (const reader = new BinaryReader(data); reader.pos < reader.len;) {
     const start = reader.pos
     const [number, wireType] = reader.tag()
     reader.skip(wireType)

@@ -47,7 +47,7 @@ export async function keptCalls(mesh: Transport): Promise<KeptCall[]> {
 
 export async function allKeptCalls(mesh: Transport): Promise<KeptCall[]> {
   const calls: KeptCall[] = []
-  for (let pageToken = ''; ; ) {
+  for (let pageToken = ''; ;) {
     const page = await mesh.ask(Actors.method.keptCalls, { pageToken })
     calls.push(...callsIn(page))
     pageToken = page.nextPageToken

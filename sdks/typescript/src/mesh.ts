@@ -496,7 +496,7 @@ export class Mesh implements Transport {
     options: Pick<CallOptions, 'timeout' | 'signal'> = {},
   ): Promise<MessageShape<O>> {
     const until = performance.now() + this.timeoutOf(options)
-    for (let storeResends = 0; ; ) {
+    for (let storeResends = 0; ;) {
       const node = await this.node(until - performance.now(), options.signal)
       try {
         const askedAt = performance.now()

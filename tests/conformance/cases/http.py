@@ -262,7 +262,7 @@ async def _sent(test: Run, request: bytes) -> Response | None:
     """Sends a request and returns the response, or None if the node closed the connection."""
     try:
         return await send(test.node, request)
-    except (EOFError, ConnectionError):
+    except EOFError, ConnectionError:
         return None
 
 

@@ -166,12 +166,12 @@ async def test_events_and_calls_are_tables(nodes: Nodes, tmp_path: Path) -> None
 class Bounded(Client):
     """A client that simulates nodes whose watches return at most one key."""
 
-    def watch(self, system: str, key: str | None = None, **options: Any) -> AsyncGenerator[WatchEvent, None]:
+    def watch(self, system: str, key: str | None = None, **options: Any) -> AsyncGenerator[WatchEvent]:
         if key is None and len(options["prefix"]) < 2:
             return self._refused()
         return super().watch(system, key, **options)
 
-    async def _refused(self) -> AsyncGenerator[WatchEvent, None]:
+    async def _refused(self) -> AsyncGenerator[WatchEvent]:
         raise LimitReached("more entries are selected than a watch has", outcome="not_applied")
         yield
 

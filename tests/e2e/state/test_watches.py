@@ -16,7 +16,7 @@ from tests.e2e.cli import eventually
 from tests.e2e.conftest import Nodes, linked
 from tests.e2e.watch import status
 
-Events = AsyncGenerator[WatchEvent, None]
+Events = AsyncGenerator[WatchEvent]
 
 
 async def following(events: Events, *kinds: str) -> list[WatchEvent]:

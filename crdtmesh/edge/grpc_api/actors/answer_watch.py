@@ -81,7 +81,7 @@ class AnswerWatches:
             if on_open:
                 await self._answer(_calling(request, actor, on_open), context)
             await self._serve(stream, request, actor, context)
-        except (asyncio.CancelledError, grpc.aio.InternalError):
+        except asyncio.CancelledError, grpc.aio.InternalError:
             # gRPC cancels the call when its client disconnects, but a write in progress may raise first.
             if on_cancel:
                 self._begin_last_call(_calling(request, actor, on_cancel))

@@ -41,5 +41,5 @@ class ActionSchemas:
 def _is_readable(schema: actors_pb2.ActionSchema) -> bool:
     try:
         return all(isinstance(json.loads(text or "{}"), dict) for text in (schema.argument, schema.answer))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return False

@@ -43,7 +43,7 @@ class EntryView(Protocol):
         """Returns the value as newly allocated plain data. Complexity: O(entry)."""
         ...
 
-    def copied(self) -> "EntryView":
+    def copied(self) -> EntryView:
         """Returns a copy that can be read later or in another thread. Complexity: O(entry), in native code."""
         ...
 

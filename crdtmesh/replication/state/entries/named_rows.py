@@ -61,7 +61,7 @@ class NamedRows:
         """Returns the number of rows."""
         return sum(map(len, self.by_type.values()))
 
-    def update(self, other: "NamedRows") -> None:
+    def update(self, other: NamedRows) -> None:
         """Adds the rows of `other`, without reading their names again."""
         for type_name, rows in other.by_type.items():
             self.by_type.setdefault(type_name, {}).update(rows)

@@ -37,7 +37,7 @@ class OffloadedRow(OffloadedWork):
 
     __slots__ = ("_rows", "_store", "_table", "_version", "data", "entry", "is_done")
 
-    def __init__(self, entry: Entry, table: ReplicaTable, rows: "OffloadedRows | None" = None) -> None:
+    def __init__(self, entry: Entry, table: ReplicaTable, rows: OffloadedRows | None = None) -> None:
         self.entry: Final = entry
         self.data = b""
         self.is_done = False

@@ -69,7 +69,7 @@ class DotIndex:
                 first = lasts[position] + 1
             position += 1
 
-    def copy_from(self, other: "DotIndex", replica: int, first: int, last: int) -> None:
+    def copy_from(self, other: DotIndex, replica: int, first: int, last: int) -> None:
         """Assigns the dots `first..last` of a replica as `other` does. It must have all of them, and this index none.
 
         Complexity: O(ranges), in native code.

@@ -38,7 +38,7 @@ class Spans:
         runs = self._index.runs(first >> DOT_BITS, first & N_MAX, last & N_MAX)
         return [self._runs[number] for _, _, number in runs]
 
-    def above(self, low: CausalContext) -> "Spans":
+    def above(self, low: CausalContext) -> Spans:
         """Returns the events whose last dot is not in `low`, renumbered."""
         index = self._index
         if not any(next(index.runs(each, 1, low.greatest(each)), None) for each in index.replicas()):

@@ -103,7 +103,7 @@ class _Log:
 
     __slots__ = ("changes", "context", "data_type", "earlier", "is_open", "size_bytes", "store")
 
-    def __init__(self, data_type: AnyType, store: Any, context: CausalContext | None, earlier: "_Log | None") -> None:
+    def __init__(self, data_type: AnyType, store: Any, context: CausalContext | None, earlier: _Log | None) -> None:
         self.data_type = data_type
         self.store = store
         self.context = context

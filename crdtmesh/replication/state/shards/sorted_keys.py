@@ -27,7 +27,7 @@ class SortedKeys:
         at = bisect_left(leaf, key)
         return at < len(leaf) and leaf[at] == key
 
-    def copy(self) -> "SortedKeys":
+    def copy(self) -> SortedKeys:
         """Returns an independent set with the same keys. Complexity: O(keys), in native code."""
         copied = SortedKeys(())
         copied._leaves = [leaf.copy() for leaf in self._leaves]

@@ -82,6 +82,6 @@ class OutboxRelay:
             for first in range(0, len(calls), COMPANIONS_PER_EVENT_MAX):
                 some = calls[first : first + COMPANIONS_PER_EVENT_MAX]
                 write_calls_out(self._kernel.replica, activation, some, wall_ms=self._kernel.wall_ms)
-        except (CrdtError, ReplicationError):
+        except CrdtError, ReplicationError:
             return False
         return True

@@ -293,7 +293,7 @@ def _due_ms(call: ScheduledCall) -> int:
     """Returns the due time of a call or, if the call submits a delayed job, of that job."""
     try:
         return int(call.metadata[JOB_DUE_METADATA])
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         return due_time_of(call.key)
 
 

@@ -80,7 +80,7 @@ class Completions:
         """
         try:
             self._reply(task, type_url, payload)
-        except (CrdtError, LimitExceeded):
+        except CrdtError, LimitExceeded:
             message = f"the subscriber ran, but its result of {len(payload)} bytes is too large for a durable call"
             self._reply(task, CallFailure(0, ErrorCode.LIMIT_REACHED, Outcome.UNKNOWN, message), b"")
         if not self._batch:

@@ -129,7 +129,7 @@ class DeadLetters:
             self.drop(next(iter(self._sizes)), wall_ms=wall_ms)
         try:
             self._write(call, reason[:_REASON_CHARS_MAX], others, calls, wall_ms)
-        except (CrdtError, LimitExceeded):
+        except CrdtError, LimitExceeded:
             self._write(_shortened(call), reason[:_REASON_CHARS_MAX] + _TOO_LARGE, others, calls, wall_ms)
 
     def _write(

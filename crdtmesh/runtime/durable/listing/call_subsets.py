@@ -1,7 +1,7 @@
 """The parts of a list of durable work that a page is cut from, without visiting the rows of the other pages."""
 
 from bisect import bisect_right
-from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from heapq import merge
 from typing import Final, Generic, NamedTuple, TypeVar
 
@@ -46,7 +46,7 @@ class Snapshot(Generic[T]):
     """The sorted rows of the latest paged list, for work that has no index. The next such list replaces them."""
 
     def __init__(self) -> None:
-        self._version: Hashable = None
+        self._version: object = None
         self._taken_ns = 0
         self._keys: list[EntryKey] = []
         self._rows: dict[EntryKey, T] = {}
@@ -54,7 +54,7 @@ class Snapshot(Generic[T]):
     def __len__(self) -> int:
         return len(self._keys)
 
-    def renew(self, version: Hashable, read: Callable[[], Iterable[tuple[EntryKey, T]]], *, now_ns: int) -> None:
+    def renew(self, version: object, read: Callable[[], Iterable[tuple[EntryKey, T]]], *, now_ns: int) -> None:
         """Reads the rows again, unless they were read recently and `version` is the same."""
         if version != self._version or now_ns > self._taken_ns + _SNAPSHOT_NS:
             self._version, self._taken_ns = version, now_ns

@@ -30,7 +30,7 @@ def parse_query(payload: bytes) -> tuple[Selection, int] | None:
         fields: Any = values.decode(payload[len(_PREFIX) :])
         if [type(each) for each in fields] != _FIELD_TYPES:
             return None
-    except (CrdtError, TypeError):
+    except CrdtError, TypeError:
         return None
     count, token, phase, kind, *target = fields
     return Selection(phase, kind, Selector(*target), after=parse_token(token) if token else None), max(1, count)

@@ -120,7 +120,7 @@ class Track(NamedTuple):
         value = [*declared, follow.track, list(self.events), list(self.earlier), self.is_active, self.adopted_ms]
         return Operation("put", (self.key, value))
 
-    def continued_by(self, follow: Follow, handler: Handler) -> "Track":
+    def continued_by(self, follow: Follow, handler: Handler) -> Track:
         """Returns this handler identity, updated to the handler's latest declaration.
 
         The name under which its offsets are stored stays the same, and the method's former names go into `earlier`.
@@ -138,7 +138,7 @@ def _track_of(kept: Any) -> Track | None:
         pairs = tuple([(str(called), str(target)) for called, target in routes])
         follow = Follow(str(action), str(source), bool(from_start), pairs, int(since_ms), str(name))
         return Track(follow, tuple(map(str, events)), tuple(map(str, earlier)), bool(is_active), int(adopted_ms))
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return None
 
 

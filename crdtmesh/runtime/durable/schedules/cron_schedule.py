@@ -61,7 +61,7 @@ class CronSchedule(NamedTuple):
             ]
         )
 
-    def calls_like(self, other: "CronSchedule") -> bool:
+    def calls_like(self, other: CronSchedule) -> bool:
         """Returns whether another schedule passes the same argument. Metadata is ignored, as it may hold a trace id."""
         return (self.type_url, self.payload) == (other.type_url, other.payload)
 

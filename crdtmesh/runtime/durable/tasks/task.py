@@ -144,7 +144,7 @@ class ScheduledCall(NamedTuple):
         parts = [str(self.about.notes.get(RAISED_NOTE, "")), str(count or "")]
         return ".".join([part for part in parts if part])
 
-    def with_notes(self, notes: Mapping[str, PlainValue]) -> "ScheduledCall":
+    def with_notes(self, notes: Mapping[str, PlainValue]) -> ScheduledCall:
         """Returns a copy with further notes."""
         return self._replace(about=self.about._replace(notes={**self.about.notes, **notes}))
 

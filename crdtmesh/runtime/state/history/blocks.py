@@ -116,7 +116,7 @@ def unpacked(kept: object, last: int = BLOCK, most: int = BLOCK) -> list[Event]:
             first = len(whole[0]) - last
             found = islice(zip(accumulate(whole[0]), *whole[1:], strict=True), first, first + most)
             return [event for each in found if (event := event_of(list(each))) is not None]
-    except (CodecError, TypeError, ValueError, zlib.error):
+    except CodecError, TypeError, ValueError, zlib.error:
         pass
     return []
 

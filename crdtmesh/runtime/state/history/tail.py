@@ -52,7 +52,7 @@ class Tail(NamedTuple):
         """The size of the encoded events."""
         return sum(map(len, self.parts))
 
-    def followed_by(self, events: Sequence[Event]) -> "Tail":
+    def followed_by(self, events: Sequence[Event]) -> Tail:
         """Returns a copy with these events appended."""
         life, begin, last, parts, latest = self
         for event in events:
@@ -69,12 +69,12 @@ class Tail(NamedTuple):
         count = min(up_to, self.last) // PART - first
         return list(enumerate(self.parts[:count], first)) if count > 0 else []
 
-    def without(self, up_to: int) -> "Tail":
+    def without(self, up_to: int) -> Tail:
         """Returns a copy without the full groups of `PART` events up to number `up_to`, once they are archived."""
         count = len(self.full_parts(up_to))
         return self._replace(parts=self.parts[count:]) if count else self
 
-    def beginning_at(self, place: int) -> "Tail":
+    def beginning_at(self, place: int) -> Tail:
         """Returns a copy without the events up to and including sequence number `place`."""
         tail = self.without(place)
         behind = place - tail.first + 1

@@ -81,7 +81,7 @@ def describes(value: Any, state: OpaqueState) -> bool:
         if _type_name(state.type_url) != _JSON_STATE_TYPE:
             return described.data == state.data
         return _canonical_json(described.data) == _canonical_json(state.data)
-    except (InvalidOperation, ValueError, RecursionError):
+    except InvalidOperation, ValueError, RecursionError:
         return False
 
 

@@ -140,7 +140,7 @@ def write_state(  # noqa: PLR0913 - options by name
     )
     try:
         result = replica.apply(update, wall_ms=wall_ms)
-    except (CrdtError, ReplicationError):
+    except CrdtError, ReplicationError:
         _undo_steps(activation)
         raise
     activation.embedded_calls = lineage.calls

@@ -69,5 +69,5 @@ def _json_in(data: bytes) -> Any:
         start += 1
     try:
         return json.JSONDecoder().raw_decode(data[start + 1 :].decode(errors="replace").lstrip())[0]
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None

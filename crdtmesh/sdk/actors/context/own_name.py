@@ -32,7 +32,7 @@ class Others(Protocol):
         """Returns a proxy for another actor."""
         ...
 
-    def history(self) -> AsyncGenerator[Any, None]:
+    def history(self) -> AsyncGenerator[Any]:
         """Yields the running actor's own event history, page by page."""
         ...
 

@@ -70,7 +70,7 @@ def read_headers(text: str) -> Mapping[str, str]:
     """Parses the request headers that the node sent as JSON. Malformed text gives no headers."""
     try:
         found = json.loads(text)
-    except (RecursionError, ValueError):
+    except RecursionError, ValueError:
         return MappingProxyType({})
     return MappingProxyType(found if isinstance(found, dict) else {})
 

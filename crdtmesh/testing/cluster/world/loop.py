@@ -47,11 +47,11 @@ class Connected(Protocol):
 class Wires(Protocol):
     """The network that connects the loops of one run."""
 
-    async def connect(self, loop: "VirtualLoop", host: str) -> "Connected":
+    async def connect(self, loop: VirtualLoop, host: str) -> Connected:
         """Dials; see `asyncio.loop.sock_connect`."""
         ...
 
-    def listen(self, loop: "VirtualLoop", factory: Callable[[], asyncio.Protocol], host: str, port: int) -> Any:
+    def listen(self, loop: VirtualLoop, factory: Callable[[], asyncio.Protocol], host: str, port: int) -> Any:
         """Listens; see `asyncio.loop.create_server`."""
         ...
 
@@ -373,7 +373,9 @@ def _take_exceptions(task: asyncio.Task[Any]) -> None:
 
 def _close(task: asyncio.Task[Any]) -> None:
     """Closes a coroutine completely. Otherwise its remaining code would run when it is garbage-collected."""
+    if (coroutine := task.get_coro()) is None:  # an eager task that has finished at once
+        return
     for _ in range(CLOSES_MAX):
         with contextlib.suppress(RuntimeError):
-            task.get_coro().close()
+            coroutine.close()
             return

@@ -73,7 +73,7 @@ class SimulatedDisk:
         self.counts["sync_error"] += 1
         return "simulated I/O error"
 
-    def copy_of(self, other: "SimulatedDisk") -> None:
+    def copy_of(self, other: SimulatedDisk) -> None:
         """Replaces the contents with a copy of another disk, including any corruption."""
         self.image = StoreImage(dict(other.image.state), list(other.image.log))
         self.files = dict(other.files)

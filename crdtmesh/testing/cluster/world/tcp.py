@@ -34,7 +34,7 @@ Factory = Callable[[], asyncio.Protocol]
 class Server:
     """A listening port, with the parts of `asyncio.Server` that production uses."""
 
-    def __init__(self, fabric: "TcpFabric", host: str, port: int) -> None:
+    def __init__(self, fabric: TcpFabric, host: str, port: int) -> None:
         self._fabric = fabric
         self._host = host
         self._address = (host, port)
@@ -55,7 +55,7 @@ class Server:
 class SimulatedTransport(asyncio.Transport):
     """One side of a connection."""
 
-    def __init__(self, fabric: "TcpFabric", loop: VirtualLoop, own: str, peer: str) -> None:
+    def __init__(self, fabric: TcpFabric, loop: VirtualLoop, own: str, peer: str) -> None:
         super().__init__({"peername": (peer, 0)})
         self.loop = loop
         self.own = own
@@ -346,6 +346,6 @@ def _accept(side: SimulatedTransport, factory: Factory) -> None:
     side.attach(factory())
 
 
-def _refuse(answered: "asyncio.Future[Any]") -> None:
+def _refuse(answered: asyncio.Future[Any]) -> None:
     if not answered.done():
         answered.set_exception(ConnectionRefusedError("connection refused"))

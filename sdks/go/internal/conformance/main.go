@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"maps"
 	"os"
 	"reflect"
 	"strings"
@@ -379,10 +380,7 @@ func main() {
 		replicated("set", crdtmesh.ORSet[any], func(s *crdtmesh.Set[any]) any { return s.Values() }),
 		replicated("register", crdtmesh.LWWRegister[any], func(s *crdtmesh.Register[any]) any { return s.Value() }),
 		replicated("map", crdtmesh.LWWMap[any], func(s *crdtmesh.Map[any]) any {
-			found := map[string]any{}
-			for key, value := range s.All() {
-				found[key] = value
-			}
+			found := maps.Collect(s.All())
 			return found
 		}),
 		replicated("flag", crdtmesh.EWFlag, func(s *crdtmesh.Flag) any { return s.Value() }),

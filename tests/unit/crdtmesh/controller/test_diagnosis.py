@@ -56,7 +56,7 @@ def test_sizes_are_compared_by_value():
 
 def test_api_server_is_verified_without_the_strict_rules_for_its_ca(monkeypatch):
     strict = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    strict.verify_flags |= ssl.VERIFY_X509_STRICT  # the default from Python 3.13
+    strict.verify_flags |= ssl.VERIFY_X509_STRICT  # as in Python's default context
     monkeypatch.setattr(ssl, "create_default_context", lambda cafile: strict)
 
     context = Access("https://127.0.0.1").tls()

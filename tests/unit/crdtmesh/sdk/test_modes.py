@@ -22,7 +22,7 @@ class Counting(OfBoth[Mode]):
         return 2 * number + plus
 
     @stream
-    async def up_to(self, end: int) -> AsyncGenerator[int, None]:
+    async def up_to(self, end: int) -> AsyncGenerator[int]:
         """Numbers."""
         try:
             for number in range(end):

@@ -15,7 +15,7 @@ async def silent(*_: Any, **__: Any) -> Any:
     raise CallError("it does not answer")
 
 
-async def watch(system: str, key: str | None = None, *, token: str = "") -> AsyncGenerator[WatchEvent, None]:
+async def watch(system: str, key: str | None = None, *, token: str = "") -> AsyncGenerator[WatchEvent]:
     if token:
         raise InvalidRequest("not a token of this node")
     yield WatchEvent(kind="snapshot", token="1")

@@ -146,7 +146,7 @@ def test_operation_without_a_name_is_refused() -> None:
 def test_random_bytes_never_crash(data: bytes) -> None:
     try:
         operations = values.mutations_from_bytes(data)
-    except (CodecError, InvalidOperation):
+    except CodecError, InvalidOperation:
         return
     assert all(operation.name for operation in operations)
 

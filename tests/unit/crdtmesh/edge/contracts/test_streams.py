@@ -35,7 +35,7 @@ class Actor:
         return Answer("type.googleapis.com/crdtmesh.v1.StreamItem", item.SerializeToString())
 
 
-def answered(ask: Ask, *requests: int) -> AsyncGenerator[Answer, None]:
+def answered(ask: Ask, *requests: int) -> AsyncGenerator[Answer]:
     """Returns the responses to these requests, or to one default request."""
     return answers(ask, each_of([Int32Value(value=request) for request in requests or (1,)]), ContractCall())
 
@@ -122,7 +122,7 @@ async def test_headers_are_sent_when_the_action_waits_for_its_first_request() ->
         events.append(dict(headers))
         has_headers.set()
 
-    async def requests() -> AsyncGenerator[Message, None]:
+    async def requests() -> AsyncGenerator[Message]:
         await has_headers.wait()
         events.append("the client speaks")
         yield Int32Value(value=1)
@@ -142,7 +142,7 @@ async def test_a_host_that_wants_a_first_request_gets_it() -> None:
             return Answer(failure=CallFailure(0, ErrorCode.HANDLER_ERROR, Outcome.NOT_APPLIED, "an argument expected"))
         return Answer("sum")
 
-    async def requests() -> AsyncGenerator[Message, None]:
+    async def requests() -> AsyncGenerator[Message]:
         await may_speak.wait()
         yield Int32Value(value=1)
 

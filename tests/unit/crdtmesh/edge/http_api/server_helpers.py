@@ -37,7 +37,7 @@ class Api:
         finally:
             self.ended += 1
 
-    async def _pieces(self) -> AsyncGenerator[bytes, None]:
+    async def _pieces(self) -> AsyncGenerator[bytes]:
         try:
             while not self.may_answer.is_set():
                 yield bytes(65_536)

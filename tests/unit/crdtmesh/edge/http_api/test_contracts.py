@@ -36,7 +36,7 @@ async def test_raw_chunks_are_sent_unchanged_whatever_their_content_type(files: 
     (binding,) = files.bindings
     kind, chunks = binding.method.output_type, [b'{"na', b'me": 1}']
 
-    async def answers(*_: object) -> AsyncGenerator[Answer, None]:
+    async def answers(*_: object) -> AsyncGenerator[Answer]:
         for chunk in chunks:
             body = GetMessageClass(kind)(content_type=content_type, data=chunk)
             yield Answer(f"type.googleapis.com/{kind.full_name}", body.SerializeToString())

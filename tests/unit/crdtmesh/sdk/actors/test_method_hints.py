@@ -1,7 +1,6 @@
-"""Annotations that name something unknown, in the way that is usual on the running version of Python."""
+"""Annotations that name something unknown."""
 
 import functools
-import sys
 
 import pytest
 
@@ -10,13 +9,10 @@ from crdtmesh.sdk.actors.context.context import Context
 from crdtmesh.sdk.actors.method_hints import hints_of
 from crdtmesh.sdk.actors.method_signature import signature_of
 
-# From 3.14, annotations are deferred without the import.
-HEADER = "" if sys.version_info >= (3, 14) else "from __future__ import annotations\n"
-
 
 def defined(source, **names):
     """Runs the source of a module that does not import `Context`, and returns its names."""
-    exec(HEADER + source, names)
+    exec(source, names)
     return names
 
 

@@ -116,7 +116,7 @@ def test_outer_upcaster_may_replace_a_migrated_class():
 
 def test_recursive_class_is_upcast_at_every_depth():
     class Tree(PriceModel):
-        parts: list["Tree"] = pydantic.Field(default_factory=list)
+        parts: list["Tree"] = pydantic.Field(default_factory=list)  # noqa: UP037 - users still write quotes
 
     assert Tree(amount=500, parts=[CENTS]) == OpaqueType(Tree).decode(*encode(EUROS | {"parts": [EUROS]}))
 

@@ -2,10 +2,9 @@
 
 from dataclasses import dataclass, field
 from decimal import Decimal
-from typing import Annotated, TypeVar
+from typing import Annotated, TypeAliasType, TypeVar
 
 import pytest
-from typing_extensions import TypeAliasType
 
 from crdtmesh.sdk import Context, LWWMap, System, action
 from crdtmesh.sdk.values.type_aliases import without_aliases

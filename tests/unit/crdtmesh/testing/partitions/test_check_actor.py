@@ -44,7 +44,7 @@ class Customer(pydantic.BaseModel):
     home: Point
     pair: tuple[bool, str]
     tags: set[str]
-    referrer: "Customer | None"
+    referrer: "Customer | None"  # noqa: UP037 - users still write quotes
 
 
 @dataclass

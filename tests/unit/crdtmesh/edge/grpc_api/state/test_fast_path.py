@@ -290,10 +290,18 @@ async def test_large_update_is_not_decoded_while_it_waits(node: Node, monkeypatc
     many.mutations.CopyFrom(values.mutations_from_operations([Operation("add", (each,)) for each in range(65)]))
     decode = Mock(wraps=values.operations_from_mutations)
     monkeypatch.setattr(values, "operations_from_mutations", decode)
+    may_finish, precompute = asyncio.Event(), node.engine.requests.precompute
+
+    async def precompute_slowly(update: Any) -> None:  # the thread can finish before its caller begins to wait
+        await may_finish.wait()
+        await precompute(update)
+
+    monkeypatch.setattr(node.engine.requests, "precompute", precompute_slowly)
     first, second = (asyncio.create_task(node.answered(many)) for _ in range(2))
     await asyncio.sleep(0)
 
     assert 1 == decode.call_count
+    may_finish.set()
     assert (await first).response
     assert (await second).response
 
