@@ -14,7 +14,7 @@ from benchmarks.harness import progress
 from benchmarks.peers import Missing
 from benchmarks.processes import ROOT, ChildFailed, Children, Machine
 
-VERSION: Final = "1.7.0"
+VERSION: Final = "1.7.1"
 
 _SOURCES: Final = Path(__file__).parent / "pekko_node"
 _BUILD: Final = ROOT / "build" / f"pekko-{VERSION}"

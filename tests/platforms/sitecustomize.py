@@ -52,17 +52,20 @@ def is_ours(frame):
     return package_of(frame) in ("crdtmesh", "gossip", "__main__", "prometheus_client")
 
 
+def missing(module, name):
+    raise AttributeError(f"module {module.__name__!r} has no attribute {name!r}")
+
+
 def show(module, name, value=AttributeError):
     """Gives a module's attribute another value for our code, or hides it."""
     if type(module) is types.ModuleType:
-        module.__class__ = type("Simulated", (types.ModuleType,), {})
+        # Without a `__getattr__`, code that has run a few times reads the module's dict, and bypasses the properties.
+        module.__class__ = type("Simulated", (types.ModuleType,), {"__getattr__": missing})
 
     # Python creates each later module with the class of `sys`, so the property must leave those alone.
     def get(owner):
         found = value if owner is module and is_ours(sys._getframe(1)) else vars(owner).get(name, AttributeError)
-        if found is AttributeError:
-            raise AttributeError(f"module {owner.__name__!r} has no attribute {name!r}")
-        return found
+        return missing(owner, name) if found is AttributeError else found
 
     def put(owner, new):
         vars(owner)[name] = new

@@ -32,7 +32,7 @@ async def test_sql_works_and_a_mirror_survives_a_killed_node(nodes: Nodes, tmp_p
     file = tmp_path / "state.sqlite"
 
     def read() -> list[tuple[str, int]]:
-        with sqlite3.connect(f"file:{file}?mode=ro", uri=True) as database:
+        with contextlib.closing(sqlite3.connect(f"file:{file}?mode=ro", uri=True)) as database:
             return database.execute("SELECT name, value FROM entries ORDER BY name").fetchall()
 
     async def shows(*expected: tuple[str, int]) -> bool:
@@ -124,7 +124,7 @@ async def test_events_and_calls_are_tables(nodes: Nodes, tmp_path: Path) -> None
     file = tmp_path / "shop.sqlite"
 
     def read(query: str) -> list[Any]:
-        with sqlite3.connect(f"file:{file}?mode=ro", uri=True) as database:
+        with contextlib.closing(sqlite3.connect(f"file:{file}?mode=ro", uri=True)) as database:
             return database.execute(query).fetchall()
 
     async with Client(a.grpc, timeout=20) as client:
@@ -206,3 +206,4 @@ async def test_oversized_watch_is_split_and_new_prefixes_are_found(
         assert await eventually(caught_up)
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)
+    database.close()

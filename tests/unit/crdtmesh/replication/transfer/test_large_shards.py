@@ -36,8 +36,10 @@ def test_step_that_covers_the_whole_shard_calls_no_function_for_each_entry(owner
     calls = []
 
     def counted(*arguments):
-        profile = cProfile.Profile(builtins=False)
-        profile.runcall(original, *arguments)
+        profile = cProfile.Profile()
+        profile.enable(builtins=False)  # `runcall` ignores this option of the constructor
+        original(*arguments)
+        profile.disable()
         calls.append(sum(each.callcount for each in profile.getstats()))
 
     monkeypatch.setattr(owner, step, counted)
