@@ -105,6 +105,7 @@ class LocalNode:
         self._environment = {key: value for key, value in os.environ.items() if not key.startswith(_SETTINGS)}
         self._environment.update(environment or {})
         self._process: Process | None = None
+        self._output: asyncio.StreamReader | None = None  # what follows the line with which the node says it is ready
         # Makes a start wait for the previous process, which holds the ports and the data until it has exited.
         self._changing = asyncio.Lock()
         # For subclasses that start a different program: its module and arguments, and the descriptors it inherits.
@@ -139,6 +140,7 @@ class LocalNode:
         if not line:
             await self.kill()
             raise StartError(f"node {self.name} did not get ready; the end of {self.log_path}:\n{self.log_tail()}")
+        self._output = process.stdout
         ready = json.loads(line)
         self.grpc, self.gossip, self.links, self.http = (ready[key] for key in ("grpc", "gossip", "links", "http"))
         self.socket, self.http_socket = ready["uds"], ready["http_uds"]
@@ -198,7 +200,10 @@ class LocalNode:
             except TimeoutError:
                 _signal_group(process.pid, signal.SIGKILL, whole=True)
                 await process.wait()
-        self._process = None
+            if self._output is not None:  # the node's children keep its output open until they have ended too
+                with contextlib.suppress(TimeoutError):
+                    await asyncio.wait_for(self._output.read(), STOP_TIMEOUT_S)
+        self._process = self._output = None
         code = process.returncode
         assert code is not None
         return code
