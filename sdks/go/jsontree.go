@@ -153,7 +153,7 @@ func jsonFields(kind reflect.Type) []jsonField {
 		return known.([]jsonField)
 	}
 	// If several fields have the same name, encoding/json uses the outermost.
-	fields := reflect.VisibleFields(kind)
+	fields := visibleFields(kind, nil)
 	slices.SortStableFunc(fields, func(a, b reflect.StructField) int { return len(a.Index) - len(b.Index) })
 	var found []jsonField
 	for _, field := range fields {
@@ -167,6 +167,31 @@ func jsonFields(kind reflect.Type) []jsonField {
 	return found
 }
 
+// visibleFields is like reflect.VisibleFields, but also enters the structs that the tag option `embed` embeds.
+func visibleFields(kind reflect.Type, outer []reflect.Type) []reflect.StructField {
+	if kind.Kind() == reflect.Pointer {
+		kind = kind.Elem()
+	}
+	if slices.Contains(outer, kind) {
+		return nil
+	}
+	fields := reflect.VisibleFields(kind)
+	for _, field := range fields {
+		if isEmbedded(field) && !field.Anonymous {
+			for _, inner := range visibleFields(field.Type, append(outer, kind)) {
+				inner.Index = slices.Concat(field.Index, inner.Index)
+				fields = append(fields, inner)
+			}
+		}
+	}
+	return fields
+}
+
+// isEmbedded reports whether a field is a struct that is embedded in Go, or by the tag option `embed`.
+func isEmbedded(field reflect.StructField) bool {
+	return isStruct(field.Type) && (field.Anonymous || field.IsExported() && field.Tag.Get("json") == ",embed")
+}
+
 // describeField describes a visible field of a struct, and reports whether it has a key of its own.
 func describeField(kind reflect.Type, field reflect.StructField) (jsonField, bool) {
 	owner := kind.FieldByIndex(ownerIndex(field)).Type
@@ -177,9 +202,8 @@ func describeField(kind reflect.Type, field reflect.StructField) (jsonField, boo
 		return messageField(owner, field)
 	}
 	key, options, _ := strings.Cut(field.Tag.Get("json"), ",")
-	isEmbedded := field.Anonymous && isStruct(field.Type)
-	isPromoted := isEmbedded && key == "" // its fields are listed separately
-	isWritten := field.Tag.Get("json") != "-" && (field.IsExported() || isEmbedded) && !isPromoted
+	isPromoted := isEmbedded(field) && key == "" // its fields are listed separately
+	isWritten := field.Tag.Get("json") != "-" && (field.IsExported() || isEmbedded(field)) && !isPromoted
 	return jsonField{StructField: field, key: cmp.Or(key, field.Name), options: options}, isWritten
 }
 
@@ -192,8 +216,15 @@ func concrete(value reflect.Value) reflect.Value {
 }
 
 // hasOwnFormat reports whether a type's methods, and not its fields or items, decide what its JSON is.
+// json.Number has such methods, but counts as a plain value here and in readsJSON, so that its stored form stays.
 func hasOwnFormat(kind reflect.Type) bool {
-	return pointerImplements(kind, marshalerType) || pointerImplements(kind, textMarshalerType)
+	return pointerImplements(kind, marshalerType) || kind != numberType && pointerImplements(kind, marshalerToType) ||
+		pointerImplements(kind, textMarshalerType) || pointerImplements(kind, textAppenderType)
+}
+
+// readsJSON reports whether a type has UnmarshalJSON or UnmarshalJSONFrom.
+func readsJSON(kind reflect.Type) bool {
+	return pointerImplements(kind, unmarshalerType) || kind != numberType && pointerImplements(kind, unmarshalerFromType)
 }
 
 // pointerImplements reports whether a pointer to a type has an interface. Each turn asks this for each part of its

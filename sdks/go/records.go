@@ -4,6 +4,7 @@ package crdtmesh
 
 import (
 	"encoding/json"
+	jsonv2 "encoding/json/v2"
 	"fmt"
 	"log/slog"
 	"reflect"
@@ -13,7 +14,10 @@ import (
 	"sync"
 )
 
-var unmarshalerType = reflect.TypeFor[json.Unmarshaler]()
+var (
+	unmarshalerType     = reflect.TypeFor[json.Unmarshaler]()
+	unmarshalerFromType = reflect.TypeFor[jsonv2.UnmarshalerFrom]()
+)
 
 // record is one struct within a value, or the placeholder that contains the whole value.
 type record struct {
@@ -115,7 +119,7 @@ func (r *record) isUnset(field jsonField) bool {
 // isReadByMethod reports whether the type's UnmarshalJSON reads an undeclared field, as one that renames a field does.
 // Such a field must not be written back, because its stale value would be read again.
 func (r *record) isReadByMethod(field member) bool {
-	if !reflect.PointerTo(r.kind).Implements(unmarshalerType) {
+	if !readsJSON(r.kind) {
 		return false
 	}
 	differs := func(rest string) bool {

@@ -3,6 +3,7 @@ package crdtmesh
 import (
 	"encoding"
 	"encoding/json"
+	jsonv2 "encoding/json/v2"
 	"fmt"
 	"maps"
 	"reflect"
@@ -63,6 +64,8 @@ var (
 	numberType        = reflect.TypeFor[json.Number]()
 	marshalerType     = reflect.TypeFor[json.Marshaler]()
 	textMarshalerType = reflect.TypeFor[encoding.TextMarshaler]()
+	marshalerToType   = reflect.TypeFor[jsonv2.MarshalerTo]()
+	textAppenderType  = reflect.TypeFor[encoding.TextAppender]()
 	messageType       = reflect.TypeFor[proto.Message]()
 )
 
@@ -78,9 +81,9 @@ func (d definitions) of(kind reflect.Type) map[string]any {
 		return map[string]any{"type": "number"}
 	case kind.Kind() == reflect.Pointer && !kind.Implements(messageType):
 		return map[string]any{"anyOf": []any{d.of(kind.Elem()), map[string]any{"type": "null"}}}
-	case is(marshalerType) || is(messageType):
+	case is(marshalerType) || is(marshalerToType) || is(messageType):
 		return map[string]any{}
-	case is(textMarshalerType):
+	case is(textMarshalerType) || is(textAppenderType):
 		return map[string]any{"type": "string"}
 	}
 	switch kind.Kind() {

@@ -47,8 +47,7 @@ func readValue(node *jsonNode, target reflect.Value) error {
 }
 
 func readsItself(kind reflect.Type) bool {
-	pointer := reflect.PointerTo(kind)
-	return pointer.Implements(unmarshalerType) || pointer.Implements(textUnmarshalerType)
+	return readsJSON(kind) || pointerImplements(kind, textUnmarshalerType)
 }
 
 // allocated follows a pointer, which it sets first if it is nil. It returns any other value unchanged.
