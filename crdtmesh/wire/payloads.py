@@ -365,16 +365,15 @@ def _field_names(kind: Any) -> tuple[str, ...] | None:
 
 
 _encoder = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=_parts_of)
-# `JSONEncoder` creates a new C encoder for each value, which takes longer than encoding most values.
-_pieces_of = c_make_encoder and c_make_encoder(None, _parts_of, encode_basestring, None, ":", ",", False, False, False)
 
 
 def _encode_json(value: Any) -> str:
-    if _pieces_of is not None:
+    # The Python code of `JSONEncoder` takes longer than encoding most values.
+    if c_make_encoder is not None:
+        # The dict detects cycles. Without it, a value that contains itself is repeated until the C stack is full.
+        pieces_of = c_make_encoder({}, _parts_of, encode_basestring, None, ":", ",", False, False, False)
         try:
-            return "".join(_pieces_of(value, 0))
-        except RecursionError:
-            pass  # `_encoder` reports whether the value contains itself
+            return "".join(pieces_of(value, 0))
         except TypeError as error:
             if not str(error).startswith("keys must be"):
                 raise

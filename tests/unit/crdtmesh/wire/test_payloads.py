@@ -2,6 +2,7 @@
 
 import json
 import math
+import tracemalloc
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -158,3 +159,15 @@ def test_fields_that_a_dataclass_works_out_itself_do_not_travel() -> None:
             self.total = 2 * self.price
 
     assert {"price": 4} == payloads.decode(*payloads.encode(Line(4)))
+
+
+def test_value_that_contains_itself_is_refused_before_it_fills_the_memory() -> None:
+    value: dict[str, Any] = {"text": "x" * 1_000}
+    value["again"] = value
+    tracemalloc.start()
+    try:
+        with pytest.raises(payloads.PayloadError, match="Circular"):
+            payloads.encode(value)
+        assert tracemalloc.get_traced_memory()[1] < 1_000_000
+    finally:
+        tracemalloc.stop()
