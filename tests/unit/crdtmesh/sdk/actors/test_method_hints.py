@@ -1,6 +1,8 @@
 """Annotations that name something unknown."""
 
 import functools
+from datetime import date
+from typing import Annotated
 
 import pytest
 
@@ -32,3 +34,15 @@ def test_other_unknown_name_is_a_definition_error(annotation):
 
     with pytest.raises(DefinitionError, match=r"action 'add': an annotation names something unknown: .*'Item'"):
         System("shop").actor("cart")(defined(source, action=action)["Cart"])
+
+
+@pytest.mark.parametrize("decorator", ["action", "property", "staticmethod"])
+@pytest.mark.parametrize("annotation", ["date", "list[date]", "date | None", "Annotated[date, print]"])
+def test_member_of_the_class_does_not_hide_a_type_with_its_name(annotation, decorator):
+    source = (
+        f"class Diary:\n    def add(self, day: {annotation}) -> date: ...\n    @{decorator}\n    def date(self): ..."
+    )
+    names = defined(source, action=action, date=date, Annotated=Annotated)
+
+    expected = {"day": eval(annotation, names), "return": date}
+    assert expected == hints_of(names["Diary"].add, include_extras=True)
