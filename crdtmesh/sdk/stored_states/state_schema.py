@@ -63,21 +63,26 @@ class _SchemaWriter:
         self._records: list[tuple[Any, bool | None]] = []
         self.definitions: dict[str, Any] = {}
 
-    def of(self, annotation: Any, by_alias: bool | None) -> dict[str, Any]:
-        """`by_alias` is None outside Pydantic models. The outermost model decides it for all classes within."""
-        members = [self._member(each, by_alias) for each in members_of([annotation]) if each is not type(None)]
+    def of(self, annotation: Any, by_alias: bool | None, outer: tuple[Any, ...] = ()) -> dict[str, Any]:
+        """`by_alias` is None outside Pydantic models. The outermost model decides it for all classes within.
+
+        `outer` has the containers around the annotation within its field. Only a recursive alias repeats one.
+        """
+        members = [self._member(each, by_alias, outer) for each in members_of([annotation]) if each is not type(None)]
         return members[0] if len(members) == 1 else {"anyOf": members}
 
-    def _member(self, annotation: Any, by_alias: bool | None) -> dict[str, Any]:
-        kind, arguments = class_of(annotation), typing.get_args(annotation)
+    def _member(self, annotation: Any, by_alias: bool | None, outer: tuple[Any, ...]) -> dict[str, Any]:
+        if annotation in outer:
+            return {}
+        kind, arguments, outer = class_of(annotation), typing.get_args(annotation), (*outer, annotation)
         if has_fields(kind):
             return self._reference(annotation, _writes_aliases(kind, by_alias))
         if kind in (dict, Mapping) and arguments:
-            return {"additionalProperties": self.of(arguments[-1], by_alias)}
+            return {"additionalProperties": self.of(arguments[-1], by_alias, outer)}
         if kind in _SEQUENCES and arguments and arguments[1:] in ((), (...,)):
-            return {"items": self.of(arguments[0], by_alias)}
+            return {"items": self.of(arguments[0], by_alias, outer)}
         if kind is tuple and arguments:
-            return {"prefixItems": [self.of(each, by_alias) for each in arguments]}
+            return {"prefixItems": [self.of(each, by_alias, outer) for each in arguments]}
         if kind in (int, float):
             return {"type": "number"}
         if getattr(kind, "__name__", "") in _TIME_TYPE_NAMES:

@@ -27,7 +27,11 @@ def without_aliases(annotation: Any, *, include_extras: bool = True, outer: tupl
     alias = origin or annotation
     if is_alias(alias) and alias not in outer:
         value = expand(alias.__value__, outer=(*outer, alias))
-        return with_arguments(value, dict(zip(alias.__type_params__, map(expand, arguments), strict=False)))
+        bound = dict(zip(alias.__type_params__, map(expand, arguments), strict=False))
+        for variable in alias.__type_params__[len(arguments) :]:
+            if isinstance(variable, typing.TypeVar):
+                bound[variable] = with_arguments(expand(variable.__default__), bound) if variable.has_default() else Any
+        return with_arguments(value, bound)
     if origin is typing.Annotated and not include_extras:
         return expand(arguments[0])
     expanded = tuple(map(expand, arguments))

@@ -8,7 +8,7 @@ import typing
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final
 
-from crdtmesh.sdk.values.type_aliases import is_alias, resolved_hints, with_arguments
+from crdtmesh.sdk.values.type_aliases import is_alias, resolved_hints, with_arguments, without_aliases
 from crdtmesh.wire.model_notes import is_model, sent_fields
 
 # By name, because `typing_extensions` has its own objects for some of them.
@@ -64,7 +64,7 @@ def members_of(annotations: Iterable[Any]) -> list[Any]:
 def field_types(kind: Any) -> Mapping[str, Any]:
     """Returns the annotation of each field in the JSON of a dataclass, TypedDict or Pydantic model, by attribute."""
     if is_model(kind):
-        hints = {name: field.annotation for name, field in kind.model_fields.items()}
+        hints = {name: without_aliases(field.annotation) for name, field in kind.model_fields.items()}
     else:
         try:
             hints = resolved_hints(kind)

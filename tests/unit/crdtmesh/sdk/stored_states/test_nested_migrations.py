@@ -141,3 +141,11 @@ def test_object_is_refused_if_it_may_be_either_of_two_migrated_classes():
 def test_two_migrated_classes_may_not_share_a_name():
     with pytest.raises(DefinitionError, match="called Price"):
         OpaqueType(state_class(net=Price, tip=price_class(upcast=[to_cents, to_cents])))
+
+
+type Groups[T] = dict[str, list[T]]
+
+
+def test_object_within_a_generic_alias_is_upcast():
+    till = state_class(prices=Groups[Price])
+    assert {"a": [CENTS]} == decode(*visited(encode({"prices": {"a": [EUROS]}}), till, till))["prices"]

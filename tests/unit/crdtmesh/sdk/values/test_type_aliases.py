@@ -2,8 +2,9 @@
 
 from dataclasses import dataclass, field
 from decimal import Decimal
-from typing import Annotated, TypeAliasType, TypeVar
+from typing import Annotated, Any, TypeAliasType, TypeVar
 
+import pydantic
 import pytest
 
 from crdtmesh.sdk import Context, LWWMap, System, action
@@ -60,3 +61,34 @@ async def test_aliases_work_in_states_arguments_results_and_handles():
 def test_state_for_a_unit_test_holds_objects_if_an_alias_names_their_class():
     assert Till() == LWWMap[State]({"a": Till()})["a"]
     assert {"b": 1} == LWWMap[ByName[int]]({"a": {"b": 1}})["a"]
+
+
+type Table[K, V = int, Row = list[V]] = dict[K, Row]
+type Tree = int | list[Tree] | dict[str, Tree]
+
+
+@pytest.mark.parametrize(
+    ("annotation", "expected"),
+    [(Table[str], dict[str, list[int]]), (Table[str, Money], dict[str, list[Decimal]]), (ByName, dict[str, Any])],
+)
+def test_omitted_type_arguments_are_their_defaults(annotation, expected):
+    assert expected == without_aliases(annotation)
+
+
+async def test_model_with_a_recursive_alias_can_be_a_state():
+    system = System("shop")
+
+    class Menu(pydantic.BaseModel):
+        tree: Tree = 0
+
+    @system.actor("menu", state=Menu)
+    class Menus:
+        @action
+        def nest(self, ctx: Context[Menu]) -> Menu:
+            ctx.state.tree = {"a": [ctx.state.tree]}
+            return ctx.state
+
+    async with ActorTestKit.running(system) as kit:
+        await kit.actor(Menus, "menu").nest()
+
+        assert Menu(tree={"a": [{"a": [0]}]}) == await kit.actor(Menus, "menu").nest()
