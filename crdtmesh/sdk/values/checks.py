@@ -179,12 +179,18 @@ def required_keys(kind: Any) -> list[str]:
     `__required_keys__` alone is wrong in a module with `from __future__ import annotations`.
     """
     hints = resolved_hints(kind, include_extras=True)
-    marks = {name: typing.get_origin(hint) for name, hint in hints.items()}
+    marks = {name: _mark_of(hint) for name, hint in hints.items()}
     return [
         name
         for name, mark in marks.items()
         if mark is typing.Required or (name in kind.__required_keys__ and mark is not typing.NotRequired)
     ]
+
+
+def _mark_of(hint: Any) -> Any:
+    """Returns the origin of a key's annotation, such as `NotRequired`, also within `ReadOnly` or `Annotated`."""
+    origin = typing.get_origin(hint)
+    return _mark_of(typing.get_args(hint)[0]) if origin in (typing.ReadOnly, typing.Annotated) else origin
 
 
 def _anything(value: Any) -> Any:
