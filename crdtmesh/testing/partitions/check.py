@@ -16,6 +16,7 @@ import hypothesis
 from hypothesis.errors import NoSuchExample
 from hypothesis.strategies import SearchStrategy
 
+from crdtmesh.sdk.actors.method_signature import signature_of
 from crdtmesh.sdk.actors.system import System
 from crdtmesh.sdk.errors import CallError
 from crdtmesh.testing.checks import search_settings
@@ -170,7 +171,7 @@ def _check_use(invariant: Invariant, count: int) -> None:
     if inspect.iscoroutinefunction(invariant):
         raise TypeError("invariant: expected a synchronous function, got an async one")
     try:
-        inspect.signature(invariant).bind("state", "calls")
+        signature_of(invariant).bind("state", "calls")
     except TypeError:  # it would otherwise be reported as a violation
         raise TypeError("invariant: expected a function with the two parameters state and calls") from None
     if count < 2:
