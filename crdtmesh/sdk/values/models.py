@@ -17,7 +17,7 @@ from crdtmesh.sdk.values.mismatch import Check, Invalid, Mismatch, mismatch
 from crdtmesh.sdk.values.other_fields import is_dropping, record_dropped, split_ignored
 from crdtmesh.sdk.values.record_bytes import bytes_in, check_decoded
 from crdtmesh.sdk.values.records import path_text, records_in
-from crdtmesh.sdk.values.type_hints import init_aliases, known_keys, pydantic_fields
+from crdtmesh.sdk.values.type_hints import known_keys, pydantic_fields
 from crdtmesh.wire import payloads
 
 _ERRORS_SHOWN: Final = 3
@@ -104,7 +104,6 @@ def constructor_by_name(kind: Any) -> Callable[..., Any]:
     """Returns a constructor that takes a dataclass's fields by name. Pydantic's would ignore those with an alias."""
     if all(field.validation_alias is None for field in pydantic_fields(kind).values()):
         return cast("Callable[..., Any]", kind)
-    import pydantic
     from pydantic_core import ArgsKwargs
 
     def by_name(**values: Any) -> Any:
@@ -114,12 +113,7 @@ def constructor_by_name(kind: Any) -> Callable[..., Any]:
         )
         return made
 
-    def by_alias(**values: Any) -> Any:
-        aliases = init_aliases(kind)
-        return kind(**{aliases.get(name, name): item for name, item in values.items()})
-
-    has_option = "by_name" in inspect.signature(pydantic.BaseModel.model_validate).parameters  # since Pydantic 2.11
-    return by_name if has_option else by_alias
+    return by_name
 
 
 def _refuse_unknown(model: Any, sent: Any) -> None:
