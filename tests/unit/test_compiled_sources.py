@@ -48,3 +48,10 @@ def test_no_compiled_module_misuses_a_generator(find):
     patterns = runpy.run_path(str(ROOT / "scripts/compiled_cores.py"))["SOURCES"]
     paths = [path for pattern in patterns for path in ROOT.glob(pattern)]
     assert {} == {path.name: found for path in paths if (found := find(path.read_text()))}
+
+
+def test_build_requires_the_mypy_that_make_setup_installs():
+    required = runpy.run_path(str(ROOT / "scripts" / "compiled_cores.py"))["REQUIRED"]
+
+    (pinned,) = [line for line in (ROOT / "constraints.txt").read_text().splitlines() if line.startswith("mypy==")]
+    assert pinned in required
