@@ -103,7 +103,8 @@ def test_idle_test_warns_that_no_handler_ran_and_no_fault_hit() -> None:
     with pytest.warns(UserWarning, match="in any seed") as caught:
         test()
 
-    assert ["no handler", "no fault h"] == [str(each.message)[:10] for each in caught]
+    shown = [each for each in caught if each.category is not DeprecationWarning]  # mypyc's, about `throw()`
+    assert ["no handler", "no fault h"] == [str(each.message)[:10] for each in shown]
 
 
 @pytest.mark.slow

@@ -285,6 +285,7 @@ async def test_overloaded_node_refuses_large_updates_without_a_task(node: Node) 
     assert {"mailbox_full", "not_applied"} <= set(answer.trailers.values())
 
 
+@pytest.mark.stand_in
 async def test_large_update_is_not_decoded_while_it_waits(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
     many = asked("add", 1, kind="ORSet")
     many.mutations.CopyFrom(values.mutations_from_operations([Operation("add", (each,)) for each in range(65)]))
