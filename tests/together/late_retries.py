@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import functools
 
-from crdtmesh.sdk import CallError, Client
+from crdtmesh.sdk import CallError, Client, KeptCall
 from simulations.tasks.late_actors import ANNEX, FRONT, LEDGER, OTHERS_TO_DISPLACE, PRINTER, TILL
 from tests.together.features import Clients
 from tests.together.findings import Finding, until
@@ -33,7 +33,7 @@ async def late_retries(world: World, _: Clients) -> None:
     await _displace_ids(client, prefix)
     await until("jam", functools.partial(client.invoke, "shop", PRINTER, "jam", False))
     outcome = await _sell(client, by_client)
-    letters = [row for row in await client.kept_calls(limit=10_000) if row.phase == "given up"]
+    letters = [row for row in await _own_work(client) if row.phase == "given up"]
     if outcome != "unknown" or len(letters) != 4:
         raise Finding("late retries", f"the client's retry was {outcome}; dead letters: {letters}")
     await operator.run("calls", "retry", *[letter.id for letter in letters])
@@ -65,8 +65,13 @@ async def _displace_ids(client: Client, prefix: str) -> None:
     await until("traffic", functools.partial(_has_ended, client, "pass_on"))
 
 
+async def _own_work(client: Client) -> list[KeptCall]:
+    """Leaves out the clients' other work, of which some expires on purpose."""
+    return [row for row in await client.kept_calls(limit=10_000) if row.actor.startswith("late-")]
+
+
 async def _has_ended(client: Client, action: str = "") -> None:
-    rows = [row for row in await client.kept_calls(limit=10_000) if row.actor.startswith("late-")]
+    rows = await _own_work(client)
     if action:
         rows = [row for row in rows if row.action == action and row.phase != "given up"]
     assert not rows, rows
