@@ -12,6 +12,7 @@ type contents struct {
 	interfaces   bool
 	numbers      bool // which any interface may hold too
 	ownReaders   bool // types with UnmarshalJSON or UnmarshalText
+	fallbacks    bool // see fallback.go; any interface may hold one too
 	hiddenFields bool // of the Opaque API, which any interface may hold too
 }
 
@@ -39,11 +40,16 @@ func (c *contents) add(kind reflect.Type, seen map[reflect.Type]bool) {
 	case reflect.Interface:
 		c.interfaces = true
 		c.numbers = true
+		c.fallbacks = true
 		c.hiddenFields = true
 	case reflect.Pointer, reflect.Slice, reflect.Array, reflect.Map:
 		c.add(kind.Elem(), seen)
 	case reflect.Struct:
 		c.structs = true
+		c.fallbacks = c.fallbacks || layoutOf(kind).fallback != nil || len(layoutOf(kind).ignored) > 0
+		if entry := entryType(kind); entry != nil {
+			c.add(entry, seen)
+		}
 		for _, field := range jsonFields(kind) {
 			if field.protos == nil {
 				c.add(field.Type, seen)

@@ -70,20 +70,33 @@ func replaceNumbers(value reflect.Value) error {
 		value.Set(reflect.ValueOf(number))
 		return err
 	case reflect.Map:
-		item := reflect.New(value.Type().Elem()).Elem() // the items of a map cannot be set in place
-		for key, held := range value.Seq2() {
-			item.Set(held)
-			if err := replaceNumbers(item); err != nil {
+		return replaceNumbersInMap(value)
+	case reflect.Struct:
+		if entries := fallbackMap(value); entries.IsValid() {
+			if err := replaceNumbersInMap(entries); err != nil {
 				return err
 			}
-			value.SetMapIndex(key, item)
 		}
-		return nil
 	}
-	for _, part := range partsOf(value) {
+	for key, part := range partsOf(value) {
+		if value.Kind() == reflect.Struct && isEntry(value.Type(), key) {
+			continue
+		}
 		if err := replaceNumbers(part); err != nil {
 			return err
 		}
+	}
+	return nil
+}
+
+func replaceNumbersInMap(value reflect.Value) error {
+	item := reflect.New(value.Type().Elem()).Elem() // the items of a map cannot be set in place
+	for key, held := range value.Seq2() {
+		item.Set(held)
+		if err := replaceNumbers(item); err != nil {
+			return err
+		}
+		value.SetMapIndex(key, item)
 	}
 	return nil
 }

@@ -60,6 +60,8 @@ func markWithinField(node *jsonNode, owner reflect.Type, key string) {
 		}
 	case isDeclared:
 		markInvalid(node, field.Type)
+	case isEntry(owner, key):
+		markInvalid(node, entryType(owner))
 	}
 }
 

@@ -2,7 +2,6 @@ package crdtmesh
 
 import (
 	"bytes"
-	"cmp"
 	"encoding"
 	"encoding/json"
 	"iter"
@@ -10,7 +9,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"unicode/utf8"
 )
 
@@ -121,6 +119,30 @@ func (n *jsonNode) field(name string) *jsonNode {
 	return nil
 }
 
+// keyFor returns the key of an object from which a part of a struct is read. The node may be nil.
+func (n *jsonNode) keyFor(kind reflect.Type, part string) (key string, isFound bool) {
+	if n == nil || n.child(part) != nil {
+		return part, n != nil
+	}
+	for _, key := range n.keys {
+		if !strings.EqualFold(key, part) {
+			continue
+		}
+		if field, _ := fieldNamed(kind, key); field.key == part { // two fields may differ only in case
+			return key, true
+		}
+	}
+	return part, false
+}
+
+// partsFor is like child, but for the object of a struct, whose fields may be spelt in another case.
+func (n *jsonNode) partsFor(kind reflect.Type) func(part string) *jsonNode {
+	return func(part string) *jsonNode {
+		key, _ := n.keyFor(kind, part)
+		return n.child(key)
+	}
+}
+
 // splice replaces a range of a text.
 type splice struct {
 	start, end int
@@ -136,75 +158,6 @@ func spliced(text []byte, splices []splice) []byte {
 		at = each.end
 	}
 	return append(result, text[at:]...)
-}
-
-// jsonField is a field that marshalJSON writes.
-type jsonField struct {
-	reflect.StructField
-	key, options string
-	protos       []protoField // in a protobuf message: the field itself, or the members of a oneof
-}
-
-var jsonFieldsByType sync.Map
-
-// jsonFields returns the fields of a struct's JSON object, including those of embedded structs.
-func jsonFields(kind reflect.Type) []jsonField {
-	if known, isKnown := jsonFieldsByType.Load(kind); isKnown {
-		return known.([]jsonField)
-	}
-	// If several fields have the same name, encoding/json uses the outermost.
-	fields := visibleFields(kind, nil)
-	slices.SortStableFunc(fields, func(a, b reflect.StructField) int { return len(a.Index) - len(b.Index) })
-	var found []jsonField
-	for _, field := range fields {
-		made, isWritten := describeField(kind, field)
-		isTaken := slices.ContainsFunc(found, func(each jsonField) bool { return each.key == made.key })
-		if isWritten && !isTaken && !isWithinNamed(kind, field.Index) {
-			found = append(found, made)
-		}
-	}
-	jsonFieldsByType.Store(kind, found)
-	return found
-}
-
-// visibleFields is like reflect.VisibleFields, but also enters the structs that the tag option `embed` embeds.
-func visibleFields(kind reflect.Type, outer []reflect.Type) []reflect.StructField {
-	if kind.Kind() == reflect.Pointer {
-		kind = kind.Elem()
-	}
-	if slices.Contains(outer, kind) {
-		return nil
-	}
-	fields := reflect.VisibleFields(kind)
-	for _, field := range fields {
-		if isEmbedded(field) && !field.Anonymous {
-			for _, inner := range visibleFields(field.Type, append(outer, kind)) {
-				inner.Index = slices.Concat(field.Index, inner.Index)
-				fields = append(fields, inner)
-			}
-		}
-	}
-	return fields
-}
-
-// isEmbedded reports whether a field is a struct that is embedded in Go, or by the tag option `embed`.
-func isEmbedded(field reflect.StructField) bool {
-	return isStruct(field.Type) && (field.Anonymous || field.IsExported() && field.Tag.Get("json") == ",embed")
-}
-
-// describeField describes a visible field of a struct, and reports whether it has a key of its own.
-func describeField(kind reflect.Type, field reflect.StructField) (jsonField, bool) {
-	owner := kind.FieldByIndex(ownerIndex(field)).Type
-	if owner.Kind() == reflect.Pointer {
-		owner = owner.Elem()
-	}
-	if isMessage(owner) {
-		return messageField(owner, field)
-	}
-	key, options, _ := strings.Cut(field.Tag.Get("json"), ",")
-	isPromoted := isEmbedded(field) && key == "" // its fields are listed separately
-	isWritten := field.Tag.Get("json") != "-" && (field.IsExported() || isEmbedded(field)) && !isPromoted
-	return jsonField{StructField: field, key: cmp.Or(key, field.Name), options: options}, isWritten
 }
 
 // concrete follows pointers and interfaces. It returns the zero Value for nil.
@@ -237,7 +190,8 @@ func isBytes(kind reflect.Type) bool {
 	return kind.Kind() == reflect.Slice && kind.Elem().Kind() == reflect.Uint8
 }
 
-// partsOf yields the fields of a struct, or the items of a map, slice or array, with their keys in a jsonNode.
+// partsOf yields the fields of a struct and the entries of its fallback map, or the items of a map, slice or array, with
+// their keys in a jsonNode.
 func partsOf(value reflect.Value) iter.Seq2[string, reflect.Value] {
 	return func(yield func(string, reflect.Value) bool) {
 		switch value.Kind() {
@@ -252,6 +206,13 @@ func partsOf(value reflect.Value) iter.Seq2[string, reflect.Value] {
 					return
 				}
 			}
+			if entries := fallbackMap(value); entries.IsValid() {
+				for key, item := range entries.Seq2() {
+					if isEntry(value.Type(), key.String()) && !yield(key.String(), item) {
+						return
+					}
+				}
+			}
 		case reflect.Map:
 			for key, item := range value.Seq2() {
 				if !yield(keyText(key), item) {
@@ -263,6 +224,22 @@ func partsOf(value reflect.Value) iter.Seq2[string, reflect.Value] {
 				if isBytes(value.Type()) || !yield(strconv.Itoa(i), value.Index(i)) {
 					return
 				}
+			}
+		}
+	}
+}
+
+// typedParts is partsOf for the encodings that depend on Go's types as well as on the JSON.
+//
+// stored data: an obscured field is encoded from its JSON alone. That form identifies a set's elements and nested calls.
+func typedParts(value reflect.Value) iter.Seq2[string, reflect.Value] {
+	if value.Kind() != reflect.Struct || !slices.ContainsFunc(jsonFields(value.Type()), func(f jsonField) bool { return f.isObscured }) {
+		return partsOf(value)
+	}
+	return func(yield func(string, reflect.Value) bool) {
+		for key, part := range partsOf(value) {
+			if field, _ := fieldNamed(value.Type(), key); !field.isObscured && !yield(key, part) {
+				return
 			}
 		}
 	}

@@ -68,10 +68,10 @@ func (r *reducer) plain(decoded any, source reflect.Value) any {
 			decoded[i] = r.plain(item, parts[strconv.Itoa(i)])
 		}
 	case map[string]any:
-		parts := maps.Collect(partsOf(source))
+		parts := maps.Collect(typedParts(source))
 		isClass := source.Kind() == reflect.Struct && source.Type().Name() != ""
 		for key, item := range decoded {
-			if part := parts[key]; isClass && part.IsValid() && part.IsZero() {
+			if part := parts[key]; isClass && part.IsValid() && part.IsZero() && !isEntry(source.Type(), key) {
 				delete(decoded, key)
 			} else {
 				decoded[key] = r.plain(item, part)

@@ -109,7 +109,7 @@ func compareScalars(old, next *record) (kept, changed int) {
 	values := valuesOf(next)
 	for _, each := range valuesOf(old) {
 		switch {
-		case each.value[0] == '{' || each.value[0] == '[':
+		case each.value[0] == '{' || each.value[0] == '[' || isEntry(old.kind, each.name[len("."):]):
 		case slices.Contains(values, each):
 			kept++
 		default:
@@ -223,10 +223,16 @@ func placeOf(r *record) trait { return trait{r.kind, "place", r.fullPath()} }
 func contentOf(r *record) trait { return trait{r.kind, "content", string(r.written.text)} }
 
 func idOf(r *record) trait {
-	if id := r.written.field("id"); id != nil && !isZeroJSON(id) {
+	if id := r.written.field("id"); id != nil && !isZeroJSON(id) && !r.hasEntry(id) {
 		return trait{r.kind, "id", string(id.text)}
 	}
 	return trait{}
+}
+
+// hasEntry reports whether a member of a record's object is an entry of its fallback, which does not identify it.
+func (r *record) hasEntry(node *jsonNode) bool {
+	return entryType(r.kind) != nil &&
+		slices.ContainsFunc(r.written.keys, func(key string) bool { return r.written.child(key) == node && isEntry(r.kind, key) })
 }
 
 func keyOf(r *record) trait {
@@ -246,7 +252,7 @@ func restOf(r *record) trait {
 // firstString returns a record's first string field, or an empty node at its start.
 func firstString(r *record) *jsonNode {
 	for _, name := range r.written.keys {
-		if field := r.written.child(name); field.text[0] == '"' {
+		if field := r.written.child(name); field.text[0] == '"' && !isEntry(r.kind, name) {
 			return field
 		}
 	}

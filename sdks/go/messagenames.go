@@ -23,7 +23,7 @@ func fieldNamed(kind reflect.Type, key string) (jsonField, bool) {
 	fields := jsonFields(kind)
 	index := slices.IndexFunc(fields, func(field jsonField) bool { return field.key == key })
 	if index < 0 {
-		index = slices.IndexFunc(fields, func(field jsonField) bool { return strings.EqualFold(field.key, key) })
+		index = slices.IndexFunc(fields, func(field jsonField) bool { return field.takesInAnyCase(key) })
 	}
 	if index < 0 {
 		return jsonField{}, false
@@ -64,6 +64,7 @@ func withGoNames(kind reflect.Type, node *jsonNode) (*jsonNode, error) {
 	for _, key := range node.keys {
 		child := node.child(key)
 		_, isDeclared := fieldNamed(kind, key)
+		isDeclared = isDeclared || isEntry(kind, key) && !hasHiddenFields(kind)
 		switch field, declared, isMapped := mappedField(kind, key); {
 		case !isDeclared && strings.HasPrefix(key, internalPrefix): // earlier hosts stored these instead of the data
 		case !isMapped:

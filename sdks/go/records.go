@@ -83,10 +83,14 @@ func (r *record) visit(at place, value reflect.Value, written, stored *jsonNode)
 		}
 		parent.findUnknown(stored)
 		r.children = append(r.children, parent)
-		at, source = place{}, stored.field
+		at, source = place{}, stored.partsFor(value.Type())
 	}
 	for key, part := range partsOf(value) {
-		parent.visit(at.within(value.Kind(), key), part, written.child(key), source(key))
+		container := value.Kind()
+		if container == reflect.Struct && isEntry(value.Type(), key) {
+			container = reflect.Map
+		}
+		parent.visit(at.within(container, key), part, written.child(key), source(key))
 	}
 }
 

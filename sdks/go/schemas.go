@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"reflect"
-	"slices"
 	"strings"
 	"time"
 
@@ -131,7 +130,7 @@ func (d definitions) object(kind reflect.Type) map[string]any {
 	for _, field := range jsonFields(kind) {
 		name, options := field.key, field.options
 		schema := d.of(field.Type)
-		if slices.Contains(strings.Split(options, ","), "string") {
+		if field.hasOption("string") {
 			schema = map[string]any{"type": "string"}
 		}
 		properties[name] = schema
@@ -139,19 +138,9 @@ func (d definitions) object(kind reflect.Type) map[string]any {
 			required = append(required, name)
 		}
 	}
-	return map[string]any{"type": "object", "properties": properties, "required": required}
-}
-
-// isWithinNamed reports whether a field belongs to an embedded struct whose JSON tag has a name or is "-".
-func isWithinNamed(kind reflect.Type, index []int) bool {
-	for depth := 1; depth < len(index); depth++ {
-		if name, _, _ := strings.Cut(kind.FieldByIndex(index[:depth]).Tag.Get("json"), ","); name != "" {
-			return true
-		}
+	schema := map[string]any{"type": "object", "properties": properties, "required": required}
+	if entry := entryType(kind); entry != nil {
+		schema["additionalProperties"] = d.of(entry)
 	}
-	return false
-}
-
-func isStruct(kind reflect.Type) bool {
-	return kind.Kind() == reflect.Struct || kind.Kind() == reflect.Pointer && kind.Elem().Kind() == reflect.Struct
+	return schema
 }

@@ -57,6 +57,9 @@ func markShadowed(node *jsonNode, kind reflect.Type) {
 	case node.isObject():
 		filled := map[string]bool{}
 		node.keys = slices.DeleteFunc(node.keys, func(key string) bool {
+			if isEntry(kind, key) {
+				markShadowed(node.child(key), entryType(kind))
+			}
 			field, isDeclared := fieldNamed(kind, key)
 			if !isDeclared || field.protos != nil { // withGoNames decides between the names of a message's field
 				return false

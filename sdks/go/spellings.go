@@ -7,7 +7,6 @@ import (
 	"cmp"
 	"reflect"
 	"slices"
-	"strings"
 )
 
 type fieldKey struct {
@@ -26,8 +25,7 @@ func spellingsIn(before *record) spellings {
 			continue
 		}
 		for _, field := range fields {
-			tagged, _, _ := strings.Cut(field.Tag.Get("json"), ",")
-			if name := each.storedName(field.key); tagged == "" && name != "" && name != field.key {
+			if name := each.storedName(field.key); !field.isNamed && name != "" && name != field.key {
 				found[fieldKey{each.kind, field.key}] = name
 			}
 		}
@@ -42,16 +40,8 @@ func (r *record) storedName(key string) string {
 	if r == nil || !r.stored.isObject() {
 		return ""
 	}
-	if r.stored.child(key) != nil {
-		return key
-	}
-	for _, name := range r.stored.keys {
-		if !strings.EqualFold(name, key) {
-			continue
-		}
-		if field, _ := fieldNamed(r.kind, name); field.key == key { // two fields may differ only in case
-			return name
-		}
+	if name, isFound := r.stored.keyFor(r.kind, key); isFound {
+		return name
 	}
 	return ""
 }

@@ -132,7 +132,7 @@ func (e structEncoder) encode(value reflect.Value, written, stored *jsonNode, de
 	source := stored.child
 	edited := e.records[written.start]
 	if edited != nil && edited.match != nil {
-		source = edited.match.stored.field
+		source = edited.match.stored.partsFor(edited.kind)
 		for _, field := range edited.inherited() {
 			entries[field.name] = e.sources[source(field.name)]
 		}
@@ -143,11 +143,13 @@ func (e structEncoder) encode(value reflect.Value, written, stored *jsonNode, de
 			}
 		}
 	}
-	parts := maps.Collect(partsOf(value))
+	parts := maps.Collect(typedParts(value))
 	items := make([]*wire.Data, len(written.keys))
 	for i, key := range written.keys {
 		var err error
-		if items[i], err = e.encode(parts[key], written.child(key), source(key), depth+1); err != nil {
+		if edited != nil && isSameRawEntry(edited.kind, key, written.child(key), source(key)) {
+			items[i] = e.sources[source(key)]
+		} else if items[i], err = e.encode(parts[key], written.child(key), source(key), depth+1); err != nil {
 			return nil, errorAt(key, err)
 		}
 		if edited != nil {
@@ -165,6 +167,11 @@ func (e structEncoder) encode(value reflect.Value, written, stored *jsonNode, de
 		return &wire.Data{Kind: &wire.Data_Map{Map: fields}}, nil
 	}
 	return &wire.Data{Kind: &wire.Data_List{List: &wire.DataList{Items: items}}}, nil
+}
+
+// isSameRawEntry reports whether a fallback holds a stored value as unchanged JSON, which has neither floats nor bytes.
+func isSameRawEntry(kind reflect.Type, key string, written, stored *jsonNode) bool {
+	return stored != nil && entryType(kind) == rawType && isEntry(kind, key) && isSameJSON(written.text, stored.text)
 }
 
 // isReadAs reports whether a node is a scalar that an `any` receives as this value.

@@ -102,6 +102,10 @@ func readStruct(node *jsonNode, target reflect.Value) error {
 			if err := readField(node.child(key), target, field); err != nil {
 				return errorAt(key, err)
 			}
+		} else if isEntry(target.Type(), key) && contentsOf(entryType(target.Type())).messages {
+			if err := readEntry(key, node.child(key), target); err != nil {
+				return err
+			}
 		} else if !isMessage(target.Type()) {
 			plain = append(plain, member{key, string(node.child(key).text)})
 		}
@@ -112,11 +116,31 @@ func readStruct(node *jsonNode, target reflect.Value) error {
 	return unmarshalExact(objectText(plain...), target.Addr().Interface())
 }
 
-func readField(node *jsonNode, owner reflect.Value, field jsonField) error {
-	for _, index := range ownerIndex(field.StructField) {
-		if owner = allocated(owner.Field(index)); !owner.IsValid() {
-			return fmt.Errorf("cannot set an embedded pointer to an unexported struct")
+// allocatedAt applies allocated to each field on a path.
+func allocatedAt(value reflect.Value, path []int) (reflect.Value, error) {
+	for _, index := range path {
+		if value = allocated(value.Field(index)); !value.IsValid() {
+			return value, fmt.Errorf("cannot set an embedded pointer to an unexported struct")
 		}
+	}
+	return value, nil
+}
+
+// readEntry adds an entry to the fallback map of a struct.
+func readEntry(key string, node *jsonNode, owner reflect.Value) error {
+	entries, err := allocatedAt(owner, layoutOf(owner.Type()).fallback.Index)
+	if err != nil {
+		return errorAt(key, err)
+	}
+	alone := emptyObject()
+	alone.put(key, node)
+	return readMap(alone, entries)
+}
+
+func readField(node *jsonNode, owner reflect.Value, field jsonField) error {
+	owner, err := allocatedAt(owner, ownerIndex(field.StructField))
+	if err != nil {
+		return err
 	}
 	slot := owner.Field(field.Index[len(field.Index)-1])
 	switch {
@@ -130,7 +154,7 @@ func readField(node *jsonNode, owner reflect.Value, field jsonField) error {
 	case field.isHidden():
 		return field.protos[0].set(node, asMessage(owner))
 	}
-	_, err := field.protos[0].read(node, asMessage(owner), slot)
+	_, err = field.protos[0].read(node, asMessage(owner), slot)
 	return err
 }
 
