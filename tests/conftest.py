@@ -64,6 +64,14 @@ def pytest_runtest_makereport(
     return report
 
 
+@pytest.hookimpl(wrapper=True, trylast=True)
+def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
+    """Collects the garbage of a test with real nodes, so that a leak fails that test and not a random later one."""
+    yield
+    if "nodes" in getattr(item, "fixturenames", ()):
+        gc.collect()
+
+
 def _reason(call: pytest.CallInfo[Any]) -> str:
     return str(call.excinfo.value) if call.excinfo else "no reason given"
 

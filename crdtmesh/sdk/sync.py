@@ -115,7 +115,8 @@ class Client(ClientMethods[Blocking]):
 
     def _run(self, call: Coroutine[Any, Any, T], /) -> T:
         name = getattr(call, "__qualname__", "")
-        if self._is_closed and name == "Lock._leave":  # otherwise the lock would be renewed until the process ends
+        # Otherwise a lock would be renewed until the process ends, and a live copy's databases would stay open.
+        if self._is_closed and name in ("Lock._leave", "LiveCopy._close"):
             return run_in_background(call)
         return self._run_inline(call) if name in _INLINE else self.run(call)
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import sqlite3
 from dataclasses import dataclass
 
 import pytest
@@ -110,6 +111,9 @@ async def test_blocking_client_has_live_copies(nodes: Nodes) -> None:
             assert entries.is_connected
             client.close()
             assert not entries.is_connected
+            tables = entries._feed.tables
+        with pytest.raises(sqlite3.ProgrammingError, match="closed database"):
+            tables.query("SELECT 1", (), ())
         with pytest.raises(NotConnected, match="not open"):
             entries.get("visits")
 
