@@ -172,6 +172,38 @@ def test_fast_clock_without_a_majority_ends_no_instance_history_or_operation_id_
     run()
 
 
+@pytest.mark.parametrize(("node", "absent_s"), [("n1", 65), ("n2", 5)])  # a clock's reading lasts 60 s
+def test_two_fast_clocks_of_five_end_nothing_although_two_other_voters_are_absent(node, absent_s):
+    async def scenario(cluster):
+        client = cluster.client(node)
+        cart = client.map("shop", "cart", ttl="30d", write="all")
+        await cart.put("milk", 2)
+        await client.invoke("shop", "ann", "add", parent="basket")
+        await client.invoke("shop", "ledger", "add")
+        await client.send("shop", "fees", "charge", delay="20d")
+        cluster.partition("n4", "n5")
+        await cluster.wait(absent_s)
+        for fast in "n2", "n3":
+            cluster.skew(fast, "40d")
+        await cluster.wait(70)
+        await client.map("shop", "cart").put("tea", 1)
+        await cluster.wait(5)
+        for fast in "n2", "n3":
+            cluster.skew(fast, 0)
+        cluster.heal()
+        await cluster.wait(20)
+
+        found = {
+            "cart": await cart.get(),
+            "basket": await client.invoke("shop", "ann", "add", parent="basket"),
+            "events": len([event async for event in client.history("shop", "ledger")]),
+            "fees": await client.counter("shop", "fees").get(),
+        }
+        assert {"cart": {"milk": 2, "tea": 1}, "basket": 2, "events": 1, "fees": 0} == found
+
+    simulate(scenario, shop(), nodes=5)
+
+
 def test_till_that_is_offline_for_35_days_removes_its_short_lived_keys():
     @simulated(NO_ACTORS, seeds=1, count=2)
     async def run(cluster):
