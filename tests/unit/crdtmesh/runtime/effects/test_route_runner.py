@@ -112,8 +112,31 @@ def test_clients_retry_does_not_call_a_stateless_target_again(node, host):
     node.call(DESK, "echo", extra=ONCE)
     pipe(host, ECHO)
     fail(host)
-    assert Outcome.UNKNOWN is node.failure(node.call(DESK, "echo", extra=ONCE)).outcome
+    failure = node.failure(node.call(DESK, "echo", extra=ONCE))
+    assert (ErrorCode.INVALID_REQUEST, Outcome.UNKNOWN) == (failure.code, failure.outcome)
     assert [] == host.take()
+
+
+@pytest.mark.parametrize("has_succeeded", [False, True])
+def test_retry_at_another_node_is_not_final_while_the_first_route_may_still_run(node, host, has_succeeded):
+    peer = Node("b")
+    remote = peer.connect(*FIRST_ACTORS)
+    link(node, peer)
+    node.call(LIST, "echo", extra=ONCE, timeout_ms=1_000)
+    pipe(host, ECHO)
+    deliver(node, peer)
+    early = peer.failure(peer.call(LIST, "echo", extra=ONCE, timeout_ms=1_000))
+    assert (ErrorCode.TIMEOUT, Outcome.UNKNOWN) == (early.code, early.outcome)
+
+    (succeed if has_succeeded else fail)(host)
+    deliver(node, peer)
+    peer.advance(1_001)
+    late = peer.call(LIST, "echo", extra=ONCE, timeout_ms=1_000)
+    if has_succeeded:
+        assert b"booked" == peer.reply(late).payload
+    else:
+        assert ErrorCode.INVALID_REQUEST is peer.failure(late).code
+    assert [] == remote.take()
 
 
 def test_retry_waits_for_a_route_in_flight(node, host):
