@@ -112,7 +112,11 @@ class _TrackedObjects(_Objects):
             if loaded.is_generated or self.of.encode(loaded.value) != loaded.known:
                 self._place(key, loaded.value, loaded)
             else:
-                self._check_unstored(loaded.value, loaded.known)
+                self._check_unchanged(key, loaded)
+
+    def _check_unchanged(self, key: str, loaded: LoadedState) -> None:
+        self.of.check_unchanged(loaded, lambda: self._as_object(self._stored_at(key)).value)
+        self._check_unstored(loaded.value, loaded.known)
 
     def _end_turn(self) -> None:
         super()._end_turn()

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import typing
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Any, Final, NamedTuple
 
 from crdtmesh.sdk.errors import DefinitionError
@@ -24,7 +25,7 @@ from crdtmesh.sdk.stored_states.unknown_fields import (
 from crdtmesh.sdk.stored_states.unstored_fields import has_unstored, lost_change
 from crdtmesh.sdk.values.checks import Check, Mismatch, Purpose, check_for, is_record
 from crdtmesh.sdk.values.records import Record, records_in
-from crdtmesh.sdk.values.round_trip import check_round_trip
+from crdtmesh.sdk.values.round_trip import check_round_trip, is_flat
 from crdtmesh.sdk.values.type_hints import is_typed_dict
 from crdtmesh.wire import payloads
 from crdtmesh.wire.model_notes import apply_notes
@@ -69,6 +70,7 @@ class OpaqueType:
     __slots__ = (
         "_check",
         "_is_event",
+        "_is_flat",
         "_is_message",
         "_kind",
         "_type_url",
@@ -99,6 +101,7 @@ class OpaqueType:
         self.annotation = annotation
         self.has_unstored = has_unstored(annotation)
         self._is_event = is_event
+        self._is_flat = is_flat(annotation)
         self.name: str = kind.DESCRIPTOR.full_name if is_message else kind.__name__
         type_url = f"type.googleapis.com/{self.name}" if is_message else payloads.JSON_TYPE_URL
         self.reader = StateReader(annotation, self.name, type_url, has_versions=not is_event)
@@ -254,6 +257,35 @@ class OpaqueType:
         is_suspect = lost_change(value, read, read, None, is_same=is_same)  # most turns need no further copies
         if is_suspect and (lost := lost_change(value, read, self.copy(*encoded), earlier(), is_same=is_same)):
             raise payloads.PayloadError(f"ctx.state: {lost}")
+
+    def check_unchanged(self, loaded: LoadedState, earlier: Callable[[], Any], reference: Any = None) -> Any:
+        """Refuses a change in place that has left the bytes as they were, such as the key "7" beside 7.
+
+        Args:
+            loaded: the state after the turn. Its value still encodes as `loaded.known`.
+            earlier: reads the stored state again.
+            reference: the result of an earlier check of the same stored state, which saves decoding it.
+
+        Returns:
+            A separate copy of the state, which no handler may get. None if this type needs no check.
+
+        Raises:
+            PayloadError: the value has such a change.
+        """
+        if self._is_message or self._is_flat:
+            return None
+        with suppress(Mismatch, payloads.PayloadError):
+            if reference is None:
+                reference = self._check(payloads.decode(*loaded.known))
+            check_round_trip(loaded.value, reference, self.annotation)
+            return reference
+        # A default or an upcaster may have caused the difference, and a turn that only reads must not fail for that.
+        reference = earlier()
+        try:
+            check_round_trip(loaded.value, reference, self.annotation)
+        except Mismatch as mismatch:
+            raise payloads.PayloadError(f"ctx.state: {mismatch}") from None
+        return reference
 
     def copy(self, type_url: str, data: bytes, original: Any = None) -> Any:
         """Decodes a state or event that a handler has just produced, as it would be read later.

@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+import enum
+import operator
 import typing
-from typing import Any
+from typing import Any, Final
 
-from crdtmesh.sdk.values.conversions import json_value
+from crdtmesh.sdk.values.conversions import TEXT_FORMATS, json_value
 from crdtmesh.sdk.values.mismatch import Mismatch
-from crdtmesh.sdk.values.type_hints import field_types, is_typed_dict, known_keys, members_of
+from crdtmesh.sdk.values.type_hints import class_of, field_types, has_fields, is_typed_dict, known_keys, members_of
 from crdtmesh.wire.model_notes import SCALARS, children_of, is_model, sent_fields
+
+_LEAVES: Final = (*SCALARS, *TEXT_FORMATS, bytes, typing.Literal)
 
 
 def check_round_trip(value: Any, read: Any, annotation: Any, *, is_input: bool = False) -> None:
@@ -22,7 +26,7 @@ def check_round_trip(value: Any, read: Any, annotation: Any, *, is_input: bool =
     Raises:
         Mismatch: an object came back as another class, or a dict has lost a key or got it back as another type.
     """
-    if type(value) in SCALARS or compares_equal(value, read):
+    if type(value) in SCALARS or compares_equal(value, read) or _are_equal_records(value, read):
         return
     kind, read_kind = _class_of(value), _class_of(read)
     is_record = sent_fields(read_kind) is not None
@@ -35,7 +39,7 @@ def check_round_trip(value: Any, read: Any, annotation: Any, *, is_input: bool =
         is_input = is_input or is_record
         _check_keys(value, read)
         if not is_input:
-            _check_text_keys(value, read)
+            _check_key_types(value, read)
         _check_declared(value, read, annotation)
     if isinstance(value, list | tuple | set | frozenset) and isinstance(read, list | tuple | set | frozenset):
         if len(value) != len(read):
@@ -54,6 +58,34 @@ def check_round_trip(value: Any, read: Any, annotation: Any, *, is_input: bool =
         check_round_trip(children[step], read_children[step], inner, is_input=is_input)
 
 
+def _are_equal_records(value: Any, read: Any) -> bool:
+    """The fast path for a record, or a list of one class of them, that `==` fails on, as with `eq=False` or a cache."""
+    values, reads = (value, read) if type(value) is type(read) is list else ([value], [read])
+    kinds: set[Any] = {*map(type, values), *map(type, reads)}
+    if len(kinds) != 1 or not (names := sent_fields(kinds.pop())):
+        return False
+    fields = operator.attrgetter(*names)
+    try:
+        return compares_equal(list(map(fields, values)), list(map(fields, reads)))
+    except AttributeError:  # a field that was deleted, or never set
+        return False
+
+
+def is_flat(annotation: Any) -> bool:
+    """Whether a record declares only scalars and lists of them, so that it has no key or nested class to lose."""
+    if not has_fields(annotation):
+        return False
+    members = members_of(field_types(annotation).values())
+    items = members_of(map(_item_type, members))
+    return all(kind in _LEAVES or isinstance(kind, enum.EnumType) for kind in map(class_of, items))
+
+
+def _item_type(annotation: Any) -> Any:
+    """Returns the type of a list's items, and any other annotation unchanged."""
+    arguments = typing.get_args(annotation)
+    return arguments[0] if arguments and class_of(annotation) is list else annotation
+
+
 def _check_keys(value: dict[Any, Any], read: Any) -> None:
     """Refuses a key such as 7 or a date if it comes back as text, because the next turn would not find it."""
     for key in value if isinstance(read, dict) else ():
@@ -63,14 +95,16 @@ def _check_keys(value: dict[Any, Any], read: Any) -> None:
                 raise Mismatch(f"the key {key!r:.64} would be read back as {text!r:.64}; use text as the key")
 
 
-def _check_text_keys(value: dict[Any, Any], read: Any) -> None:
+def _check_key_types(value: dict[Any, Any], read: Any) -> None:
     """Refuses a key such as "7" if it comes back as its declared type, because the next turn would not find it."""
-    if not isinstance(read, dict) or not read or any(type(key) is str for key in read):
+    if not isinstance(read, dict) or not read:
         return
+    kinds = set(map(type, read))
     for key in value:
-        if type(key) is str and key not in read:
+        if type(key) not in kinds and key not in read:
+            held = "is text" if type(key) is str else f"has the type {type(key).__name__}"
             kind = type(next(iter(read))).__name__
-            raise Mismatch(f"the key {key!r:.64} is text, but would be read back as {kind}; convert it to that type")
+            raise Mismatch(f"the key {key!r:.64} {held}, but would be read back as {kind}; convert it to that type")
 
 
 def _check_declared(value: dict[Any, Any], read: Any, annotation: Any) -> None:

@@ -48,6 +48,7 @@ class OpaqueCopy:
         "_initial",
         "_kept_tags",
         "_loaded",
+        "_reference",
         "_rewritten",
         "_sent",
         "_spare",
@@ -67,6 +68,8 @@ class OpaqueCopy:
         self._loaded: LoadedState | None = None
         # A second copy of the state. A turn's events are applied to it too, to detect changes that bypass `@applies`.
         self._spare: Any = _UNSET
+        # A copy that no handler gets, with which unchanged states are compared. Only a turn without a change makes it.
+        self._reference: Any = None
         self._changed: _Change | None = None
         self._sent = initial  # the state that the last turn left, encoded without unknown fields
         self._rewritten: tuple[str, bytes] | None = None  # what the running migration stores
@@ -80,7 +83,7 @@ class OpaqueCopy:
         held = state.state
         self._stored = (held.type_url, held.value) if held.type_url else self._initial
         self._kept_tags = dict(state.tags)
-        self._loaded = None
+        self._loaded = self._reference = None
         self._spare = _UNSET
 
     def begin(self, argument: tuple[str, bytes] = _NO_ARGUMENT) -> tuple[Any, dict[str, str]]:
@@ -118,6 +121,9 @@ class OpaqueCopy:
         if self._loaded is None:
             self._loaded = self._type.read(*self._stored)
         return self._loaded
+
+    def _decode_stored(self) -> Any:
+        return self._type.decode(*self._stored)
 
     def presented(self) -> Any:
         """Returns the state for a built-in read: as JSON or a message, in this release's format."""
@@ -157,8 +163,10 @@ class OpaqueCopy:
             # The handler assigned an equal object, such as a constant. Later turns must not change that object.
             self._loaded = None
             self._type.copy(*self._sent, value)
+        elif is_same:
+            self._reference = self._type.check_unchanged(before, self._decode_stored, self._reference)
         if self._type.has_unstored:
-            self._type.check_unstored(value, lambda: self._type.decode(*self._stored), is_same=is_same)
+            self._type.check_unstored(value, self._decode_stored, is_same=is_same)
         rewritten, self._rewritten = self._rewritten, None
         if is_same and rewritten is None and before.is_generated:
             rewritten = self._type.to_store(value, self._sent, before.unknown)
@@ -225,7 +233,7 @@ class OpaqueCopy:
         """Makes the result of the last `change` the current state."""
         if self._changed is not None:
             self._stored, self._loaded, self._kept_tags = self._changed
-            self._changed = None
+            self._changed = self._reference = None
 
     def roll_back(self) -> None:
         """Undoes the handler's changes of the state."""
