@@ -24,7 +24,6 @@ from crdtmesh.sdk.errors import (
     CallTimeout,
     ConnectionLost,
     NodeDraining,
-    NotConnected,
     Outcome,
     StorageFailed,
     error_for,
@@ -275,7 +274,7 @@ class Calls:
                 if not call.future.done():
                     call.future.set_result((self._reply_urls[type_url], payload))
 
-    def expire(self, now: float, absence: NotConnected | None) -> tuple[float | None, float | None]:
+    def expire(self, now: float, absence: CallError | None) -> tuple[float | None, float | None]:
         """Fails the calls whose deadline has passed.
 
         Args:
