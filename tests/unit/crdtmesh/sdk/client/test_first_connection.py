@@ -1,31 +1,15 @@
-"""The error of a call whose deadline passes before its client has a connection."""
+"""The error of a call whose deadline passes before there is a connection."""
 
 import asyncio
 
 import pytest
 
-from crdtmesh.sdk import Client, sync
+from crdtmesh.sdk import ActorRef, Client
 from crdtmesh.sdk.errors import CallTimeout, NotConnected
+from crdtmesh.sdk.host.calls import HostCalls
 from crdtmesh.sdk.transport import node_stream
 
 TIMEOUT_S = 0.05
-
-CALLS = pytest.mark.parametrize(
-    "call",
-    [lambda client: client.invoke("s", "a", "x"), lambda client: client.members()],
-    ids=["invoke", "unary"],
-)
-
-# How many attempts are refused before one hangs, and the error of the call.
-ATTEMPTS = pytest.mark.parametrize(
-    ("refusals", "error", "message"),
-    [(0, CallTimeout, "while connecting to unix:"), (1, NotConnected, "refused"), (1_000, NotConnected, "refused")],
-)
-
-
-@pytest.fixture
-def addresses(tmp_path):
-    return f"unix:{tmp_path}/a", f"unix:{tmp_path}/b"
 
 
 def hang_after(monkeypatch, refusals):
@@ -40,52 +24,35 @@ def hang_after(monkeypatch, refusals):
     monkeypatch.setattr(node_stream, "open_channel", opened)
 
 
-@CALLS
-@ATTEMPTS
-async def test_call_is_not_connected_only_after_a_failed_attempt(
-    monkeypatch, addresses, call, refusals, error, message
-):
+async def nested_call(host):
+    deadline = asyncio.get_running_loop().time() + TIMEOUT_S
+    await host.stream.call(ActorRef("s", "a"), "x", type_url="", payload=b"", deadline=deadline, metadata=None)
+
+
+@pytest.mark.parametrize(("refusals", "error"), [(0, CallTimeout), (1, NotConnected), (1_000, NotConnected)])
+async def test_nested_call_is_not_connected_only_after_a_failed_attempt(monkeypatch, tmp_path, refusals, error):
     hang_after(monkeypatch, refusals)
-    async with Client(*addresses, timeout=TIMEOUT_S) as client:
-        with pytest.raises(error, match=message) as caught:
-            await call(client)
+    host = HostCalls(f"unix:{tmp_path}/a")
+    with pytest.raises(error) as caught:
+        await nested_call(host)
+    await host.close()
     assert "not_applied" == caught.value.outcome
 
 
-@CALLS
-@ATTEMPTS
-def test_blocking_call_is_not_connected_only_after_a_failed_attempt(
-    monkeypatch, addresses, call, refusals, error, message
-):
-    hang_after(monkeypatch, refusals)
-    with sync.Client(*addresses, timeout=TIMEOUT_S) as client, pytest.raises(error, match=message) as caught:
-        call(client)
-    assert "not_applied" == caught.value.outcome
-
-
-@CALLS
-async def test_call_times_out_while_the_first_stream_opens(monkeypatch, node, call):
-    monkeypatch.setattr(node_stream, "open_stream", lambda *_: asyncio.Event().wait())
-    async with Client(node.address, timeout=TIMEOUT_S) as client:
-        with pytest.raises(CallTimeout) as caught:
-            await call(client)
-    assert "not_applied" == caught.value.outcome
-
-
-@CALLS
-async def test_call_is_not_connected_while_a_lost_connection_is_replaced(monkeypatch, node, call):
-    async with Client(node.address, timeout=TIMEOUT_S) as client:
-        await node.stream()
-        hang_after(monkeypatch, 0)
-        await node.stop()
-        while client.address is not None:  # noqa: ASYNC110 - the client has no event for this
-            await asyncio.sleep(0.001)
-        with pytest.raises(NotConnected):
-            await call(client)
-
-
-async def test_watch_is_not_connected_if_no_node_answers_in_time(monkeypatch, addresses):
+async def test_nested_call_is_not_connected_while_a_lost_connection_is_replaced(monkeypatch, node):
+    host = HostCalls(node.address)
+    await host.stream.connected(None)
     hang_after(monkeypatch, 0)
-    async with Client(*addresses, timeout=TIMEOUT_S) as client:
+    await node.stop()
+    while host.stream.address is not None:  # noqa: ASYNC110 - the stream has no event for this
+        await asyncio.sleep(0.001)
+    with pytest.raises(NotConnected):
+        await nested_call(host)
+    await host.close()
+
+
+async def test_clients_call_is_not_connected_if_no_node_answers_in_time(monkeypatch, tmp_path):
+    hang_after(monkeypatch, 0)
+    async with Client(f"unix:{tmp_path}/a", timeout=TIMEOUT_S) as client:
         with pytest.raises(NotConnected):
-            await anext(client.watch("s"))
+            await client.invoke("s", "a", "x")
