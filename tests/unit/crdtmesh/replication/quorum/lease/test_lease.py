@@ -153,3 +153,36 @@ def test_delay_needs_no_new_reading_after_a_suspend_of_known_length():
     clock = clock_with(b=NOW_MS, c=NOW_MS)
     clock.slept(YEAR_MS * 1_000_000, now_ns=0)
     assert NOW_MS + YEAR_MS == clock.delay_start_ms(0, NOW_MS + YEAR_MS)
+
+
+def confirmed_median(clock: VoterClock, voters: str, own_ms: int, **readings: int) -> int:
+    """Gives node `a` the answers of a majority, and returns its median. All times are relative to `NOW_MS`."""
+    for voter, wall_ms in readings.items():
+        clock.record(voter, NOW_MS + wall_ms, now_ns=0)
+    clock.follow(voters, is_voter=True, now_ns=0)
+    clock.confirm(0, NOW_MS + own_ms)
+    return clock.median_ms(0, NOW_MS + own_ms) - NOW_MS
+
+
+@pytest.mark.parametrize("is_set_late", [False, True], ids=["set on waking", "set later"])
+@pytest.mark.parametrize(("voters", "right"), [("ab", ""), ("abc", ""), ("abcd", "c"), ("abcde", "c")])
+def test_median_includes_a_pause_although_the_majority_needs_a_slow_clock(voters, right, is_set_late):
+    clock, pause_ms = VoterClock(), 600_000
+    confirmed_median(clock, voters, 0, b=0, **dict.fromkeys(right, 0))
+    assert 0 == confirmed_median(clock, voters, 0, b=-YEAR_MS)
+    readings = {"b": pause_ms - YEAR_MS, **dict.fromkeys(right, pause_ms)}
+    if is_set_late:
+        confirmed_median(clock, voters, 0, **readings)
+    clock.slept(0, now_ns=0)
+    assert pause_ms == confirmed_median(clock, voters, pause_ms, **readings)
+
+    # The slow clock's step counts only once.
+    fast = dict.fromkeys(right, 2 * pause_ms)
+    assert pause_ms == confirmed_median(clock, voters, 2 * pause_ms, **fast)
+
+
+def test_correction_of_a_slow_clock_does_not_confirm_two_fast_clocks_of_five():
+    clock = VoterClock()
+    assert 0 == confirmed_median(clock, "abcde", 0, b=-YEAR_MS, c=0)
+    assert 0 == confirmed_median(clock, "abcde", YEAR_MS, c=YEAR_MS)
+    assert 0 == confirmed_median(clock, "abcde", YEAR_MS, b=0)
