@@ -139,6 +139,19 @@ def test_retry_at_another_node_is_not_final_while_the_first_route_may_still_run(
     assert [] == remote.take()
 
 
+def test_retry_with_a_long_timeout_gets_a_final_error_before_its_operation_id_expires(node, host):
+    peer = Node("b")
+    remote = peer.connect(*FIRST_ACTORS)
+    link(node, peer)
+    node.call(LIST, "echo", extra=ONCE)
+    pipe(host, ECHO)
+    deliver(node, peer)
+    peer.advance(OPERATION_ID_MS // 2)
+    late = peer.call(LIST, "echo", extra=ONCE, timeout_ms=2 * OPERATION_ID_MS)
+    assert ErrorCode.INVALID_REQUEST is peer.failure(late).code
+    assert [] == remote.take()
+
+
 def test_retry_waits_for_a_route_in_flight(node, host):
     node.call(DESK, "echo", extra=ONCE)
     pipe(host, ECHO)
