@@ -116,7 +116,8 @@ class Client(ClientMethods[Blocking]):
     def _run(self, call: Coroutine[Any, Any, T], /) -> T:
         name = getattr(call, "__qualname__", "")
         # Otherwise a lock would be renewed until the process ends, and a live copy's databases would stay open.
-        if self._is_closed and name in ("Lock._leave", "LiveCopy._close"):
+        # In a forked process, both belong to the parent's loop.
+        if self._is_closed and name in ("Lock._leave", "LiveCopy._close") and not is_forked_after_connect():
             return run_in_background(call)
         return self._run_inline(call) if name in _INLINE else self.run(call)
 

@@ -6,6 +6,7 @@ import asyncio
 import sys
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -205,3 +206,14 @@ async def test_program_ends_cleanly(node: Node, case: str, expected: bytes) -> N
             process.kill()
             await process.wait()
     assert (0, expected, b"") == (process.returncode, output, errors)
+
+
+def test_forked_process_leaves_the_live_copy_of_a_closed_client_to_its_parent(monkeypatch: pytest.MonkeyPatch) -> None:
+    # The feed's tasks belong to the parent's loop, so the child would wait for them forever.
+    client = Client("unix:/nonexistent/never-opened.sock")
+    entries = client.live("shops")
+    entries._feed = feed = AsyncMock()
+    client.close()
+    monkeypatch.setattr("crdtmesh.sdk.sync.is_forked_after_connect", lambda: True)
+    entries.__exit__()
+    feed.close.assert_not_called()
