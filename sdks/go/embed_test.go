@@ -252,3 +252,17 @@ func TestEntriesThatCannotBeReadBackAreRefused(t *testing.T) {
 		t.Errorf("expected a table to refuse the field Rest, got %v", err)
 	}
 }
+
+func TestUntypedArgumentIsNotSearchedItemByItemForFallbacks(t *testing.T) {
+	var argument []any
+	for i := range 200 {
+		argument = append(argument, object{"count": i, "tags": []any{"a", 1.5}})
+	}
+	marshaled := testing.AllocsPerRun(3, func() { _, _ = marshalJSON(argument) })
+	if encoded := testing.AllocsPerRun(3, func() { _, _ = encodeJSON(argument) }); encoded > 1.3*marshaled {
+		t.Errorf("expected about %v allocations, got %v", marshaled, encoded)
+	}
+	if _, err := encodeJSON(append(argument, object{"shelf": shelf[object]{Rest: object{"name": 1}}})); err == nil {
+		t.Error("expected a refusal of the entry with a field's key")
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"encoding/json/jsontext"
 	"fmt"
 	"reflect"
+	"slices"
 )
 
 var rawType = reflect.TypeFor[jsontext.Value]()
@@ -79,8 +80,29 @@ func checkFallbacks(value reflect.Value) error {
 		return errSkipParts
 	case value.Kind() == reflect.Struct:
 		return checkFallback(value)
+	case (value.Kind() == reflect.Map || value.Kind() == reflect.Slice) && value.CanInterface() && isDecodedJSON(value.Interface()):
+		return errSkipParts
 	}
 	return nil
+}
+
+// isDecodedJSON reports whether a value has only the types that an `any` gets from JSON, or integers. It is much faster
+// than checkParts.
+func isDecodedJSON(value any) bool {
+	switch value := value.(type) {
+	case nil, bool, string, int, int64, float64:
+		return true
+	case []any:
+		return !slices.ContainsFunc(value, func(item any) bool { return !isDecodedJSON(item) })
+	case map[string]any:
+		for _, item := range value {
+			if !isDecodedJSON(item) {
+				return false
+			}
+		}
+		return true
+	}
+	return false
 }
 
 // keysIn returns the keys in a result of heldIn.
