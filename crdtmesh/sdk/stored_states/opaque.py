@@ -267,20 +267,24 @@ class OpaqueType:
             reference: the result of an earlier check of the same stored state, which saves decoding it.
 
         Returns:
-            A separate copy of the state, which no handler may get. None if this type needs no check.
+            A separate copy of the state, which no handler may get. None if this type needs no check, or if the
+            state can no longer be decoded.
 
         Raises:
             PayloadError: the value has such a change.
         """
         if self._is_message or self._is_flat:
             return None
-        with suppress(Mismatch, payloads.PayloadError):
+        with suppress(Exception):  # the class's validators may raise anything
             if reference is None:
                 reference = self._check(payloads.decode(*loaded.known))
             check_round_trip(loaded.value, reference, self.annotation)
             return reference
         # A default or an upcaster may have caused the difference, and a turn that only reads must not fail for that.
-        reference = earlier()
+        with suppress(Exception):  # a validator that reads the clock may refuse a state that it has loaded
+            reference = earlier()
+        if reference is None:
+            return None
         try:
             check_round_trip(loaded.value, reference, self.annotation)
         except Mismatch as mismatch:

@@ -173,7 +173,8 @@ def compares_equal(first: Any, second: Any) -> bool:
     """Whether `==` is true; False if it fails."""
     try:
         return bool(first == second)
-    except AttributeError, TypeError, ValueError:  # a field with init=False that is not set, or an array
+    except AttributeError, TypeError, ValueError, RecursionError:
+        # A field with init=False that is not set, an array, or a private attribute that refers to the record's parent.
         return False
 
 

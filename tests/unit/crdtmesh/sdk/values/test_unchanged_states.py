@@ -8,7 +8,7 @@ from typing import Any, TypedDict
 from uuid import UUID
 
 import pytest
-from pydantic import BaseModel, create_model, field_validator
+from pydantic import BaseModel, PrivateAttr, create_model, field_validator, model_validator
 
 from crdtmesh.sdk import LWWMap, LWWRegister
 from crdtmesh.sdk.errors import InvalidValue
@@ -193,3 +193,59 @@ def test_key_is_checked_in_records_that_never_compare_equal():
     assert stored == after_turns(kind, stored, read, read)
     with pytest.raises(PayloadError, match="is text, but would be read back as date"):
         after_turns(kind, stored, lambda state: add(state.counts[0].counts, "2030-01-02"))
+
+
+def test_read_succeeds_if_records_refer_back_to_their_parent():
+    class Line(BaseModel):
+        counts: dict[int, int]
+        _order: Any = PrivateAttr(None)
+
+    class Order(BaseModel):
+        lines: list[Line]
+
+        def model_post_init(self, _):
+            for line in self.lines:
+                line._order = self
+
+    stored = encode({"lines": [{"counts": {"7": 1}}]})
+
+    assert stored == after_turns(Order, stored, read, read)
+    with pytest.raises(PayloadError, match="the key '7' is text"):
+        after_turns(Order, stored, lambda state: add(state.lines[0].counts, "7"))
+
+
+def test_read_of_a_loaded_state_succeeds_after_its_validator_has_begun_to_refuse_it():
+    is_expired = []
+
+    class Offer(BaseModel):
+        counts: dict[int, int]
+
+        @model_validator(mode="after")
+        def check(self):
+            if is_expired:
+                raise ValueError("expired")
+            return self
+
+    def expire(_):
+        is_expired.append(True)
+
+    stored = encode({"counts": {"7": 1}})
+
+    assert stored == after_turns(Offer, stored, expire, read)
+    is_expired.clear()
+    with pytest.raises(PayloadError, match="the key '7' is text"):
+        after_turns(Offer, stored, read, expire, lambda state: add(state.counts, "7"))
+
+
+def test_read_succeeds_if_a_validator_only_takes_the_format_of_another_writer():
+    class Imported(BaseModel):
+        counts: dict[int, int]
+
+        @model_validator(mode="before")
+        @classmethod
+        def rename(cls, stored):
+            return {"counts": stored["Counts"]}
+
+    stored = encode({"Counts": {"7": 1}})
+
+    assert stored == after_turns(Imported, stored, read, read)
