@@ -331,6 +331,7 @@ class Lease:
         if peer in self.awaited_peers():
             self.interrupted_ns = now_ns
         self._pulls.pop(peer, None)
+        self.clock.unlinked(peer)
         if peer in self.voters:
             self._whole_round = 0
         self._unlinked_ns = now_ns

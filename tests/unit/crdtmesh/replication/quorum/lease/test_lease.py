@@ -171,14 +171,32 @@ def test_median_includes_a_pause_although_the_majority_needs_a_slow_clock(voters
     confirmed_median(clock, voters, 0, b=0, **dict.fromkeys(right, 0))
     assert 0 == confirmed_median(clock, voters, 0, b=-YEAR_MS)
     readings = {"b": pause_ms - YEAR_MS, **dict.fromkeys(right, pause_ms)}
+    for voter in readings:
+        clock.unlinked(voter)
     if is_set_late:
         confirmed_median(clock, voters, 0, **readings)
     clock.slept(0, now_ns=0)
     assert pause_ms == confirmed_median(clock, voters, pause_ms, **readings)
 
-    # The slow clock's step counts only once.
-    fast = dict.fromkeys(right, 2 * pause_ms)
-    assert pause_ms == confirmed_median(clock, voters, 2 * pause_ms, **fast)
+    if right:  # unlike the pause, a later jump of two clocks is not followed
+        assert pause_ms == confirmed_median(clock, voters, 2 * pause_ms, c=2 * pause_ms)
+
+
+@pytest.mark.parametrize("voters", ["abcd", "abcde"])
+def test_paused_node_whose_clock_stays_behind_follows_the_other_two_of_a_bare_majority(voters):
+    clock = VoterClock()
+    assert 0 == confirmed_median(clock, voters, 0, b=0, c=0)
+    for voter in "bc":
+        clock.unlinked(voter)
+    confirmed_median(clock, voters, 0, b=YEAR_MS)
+    assert YEAR_MS == confirmed_median(clock, voters, 0, c=YEAR_MS)
+
+
+def test_jump_is_followed_once_a_majority_of_all_voters_has_made_it():
+    clock = VoterClock()
+    assert 0 == confirmed_median(clock, "abcde", 0, b=0, c=0)
+    assert 0 == confirmed_median(clock, "abcde", 0, b=YEAR_MS, c=YEAR_MS)
+    assert YEAR_MS == confirmed_median(clock, "abcde", 0, d=YEAR_MS)
 
 
 def test_correction_of_a_slow_clock_does_not_confirm_two_fast_clocks_of_five():
