@@ -116,6 +116,9 @@ async def test_others_take_over_the_actors_of_a_node_whose_disk_is_full(nodes: N
             return {(await other.invoke("test", name, "put", "x", returns=Goods)).node for name in names}
 
         async def are_shared() -> bool:
+            # Placement depends on the cluster's random name, so a fixed set of names can miss a node.
+            names.append(f"basket-{len(names)}")
+            await other.spawn("test", names[-1], parent="basket")
             return full.pid in await owners()
 
         assert await eventually(are_shared)
