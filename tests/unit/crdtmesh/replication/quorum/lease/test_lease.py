@@ -192,6 +192,15 @@ def test_paused_node_whose_clock_stays_behind_follows_the_other_two_of_a_bare_ma
     assert YEAR_MS == confirmed_median(clock, voters, 0, c=YEAR_MS)
 
 
+@pytest.mark.parametrize(("step_ms", "is_counted"), [(5_000, False), (YEAR_MS, True)], ids=["short pause", "first set"])
+def test_step_on_one_link_is_no_jump_if_it_is_short_or_sets_the_clock(step_ms, is_counted):
+    clock = VoterClock()
+    assert 0 == confirmed_median(clock, "abcde", 0, b=0, c=0)
+    for voter in "bc":
+        clock.record(voter, NOW_MS, now_ns=0, is_counted=is_counted)
+    assert step_ms == confirmed_median(clock, "abcde", 0, b=step_ms, c=step_ms)
+
+
 def test_jump_is_followed_once_a_majority_of_all_voters_has_made_it():
     clock = VoterClock()
     assert 0 == confirmed_median(clock, "abcde", 0, b=0, c=0)
