@@ -403,3 +403,17 @@ async def test_eight_nodes_form_a_full_mesh_with_one_connection_for_each_pair() 
             await node.until(lambda node=node: len(node.manager.links()) == 7)
         await eventually(lambda: all(len(node.manager._connections) == 7 for node in nodes))
         assert [] == [down for node in nodes for down in node.downs]
+
+
+@pytest.mark.parametrize("iterations", range(12))
+async def test_close_leaves_no_connection_at_any_stage_of_a_dial(iterations: int) -> None:
+    a, b, c = Node("a"), Node("b"), Node("c")
+    async with running(a, b, c):
+        a.knows(b)
+        b.knows(a)
+        await a.linked()
+        a.knows(b, c)
+        for _ in range(iterations):
+            await asyncio.sleep(0)
+        await a.manager.aclose()
+        assert {} == a.manager._connections
