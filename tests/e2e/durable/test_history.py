@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from functools import partial
 
 from crdtmesh.sdk.client.client import Client
 from crdtmesh.sdk.entries.history import HistoryEvent
+from crdtmesh.sdk.errors import PeerLost
 from tests.e2e.cli import crdtmesh, eventually
 from tests.e2e.conftest import Nodes, hosted, linked, voting
 
@@ -29,7 +31,12 @@ async def test_a_reader_follows_an_actor_whose_node_is_killed(nodes: Nodes) -> N
         for number in range(1, COUNT):
             if number == COUNT // 2:
                 await owner.kill()
-            await client.invoke("test", "ledger", "write", number, operation_id=f"write-{number}")
+            write = partial(client.invoke, "test", "ledger", "write", number, operation_id=f"write-{number}")
+            try:
+                await write()
+            except PeerLost:  # it was sent before this node saw the link end
+                assert number == COUNT // 2
+                await write()
         events = await reading
         assert list(range(1, COUNT + 1)) == [event.place for event in events]
         assert list(range(COUNT)) == [event.value["number"] for event in events]
