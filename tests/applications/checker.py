@@ -184,6 +184,8 @@ def absence_delays_no_other_work(facts: Facts) -> Iterator[str]:
     if facts.parent or facts.call.by not in TASKS or facts.call.by == "ordered message" or facts.actor.is_remote:
         return
     if facts.is_accepted and (facts.actor.kind in STATELESS or not application.has_small_limits):
+        if facts.call.expires_s and not facts.runs and not facts.is_idle_at(_due_s(facts) + facts.call.expires_s):
+            return  # guides/durable-work.md, "Work that expires": its time ended while its actor was busy
         for at_s in [absence.ended_s for absence in history.absences]:
             has_started = facts.runs and facts.runs[0].started_s < at_s
             if facts.attempts[0].started_s < at_s - 20 and not has_started and facts.is_idle_at(at_s):

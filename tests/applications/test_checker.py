@@ -31,10 +31,10 @@ def run_of(number, end="returned", *, at_s=0.0, saw=(), unit=UNIT):
     return Run(unit, f"{unit}#{number}", "n1", "id", "", frozenset(saw), at_s, at_s, end)
 
 
-def violated(by, *runs, state=(), outcome="ok", policy=None, ttl_s=0, **observed):
+def violated(by, *runs, state=(), outcome="ok", policy=None, ttl_s=0, expires_s=0, **observed):
     """Returns the rules that a history violates, in which a client has called an action that writes."""
     actor = Actor("a", is_template=True, ttl_s=ttl_s)
-    application = Application((actor,), (Work(Call(by, "a", "a1", (Write(),), policy)),))
+    application = Application((actor,), (Work(Call(by, "a", "a1", (Write(),), policy, expires_s=expires_s)),))
     history = History(list(runs), [Attempt(UNIT, "", 0, outcome)], 100, {"a": frozenset(state)}, is_complete=True)
     return [violation.rule for violation in violations(application, replace(history, **observed))]
 
@@ -182,6 +182,16 @@ def test_crash_that_interrupts_two_jobs_counts_only_against_a_suspect(count, is_
 @pytest.mark.parametrize(("by", "expected"), [("message", ["absence_delays_no_other_work"]), ("ordered message", [])])
 def test_only_ordered_work_may_wait_for_an_absent_host(by, expected):
     assert expected == violated(by, run_of(1, at_s=41), state=["a1.0#1"], absences=[Period("absence", "remote", 0, 40)])
+
+
+@pytest.mark.parametrize(("expires_s", "is_busy", "is_violated"), [(1, True, False), (1, False, True), (0, True, True)])
+def test_work_may_never_start_beside_an_absent_host_only_if_it_expired_behind_a_turn(expires_s, is_busy, is_violated):
+    others = [run_of(1, at_s=0.5, unit=Unit("a1", 1))] if is_busy else []
+    observed = {"attempts": [Attempt(UNIT, "", 0, "ok", ended_s=0)], "absences": [Period("absence", "remote", 0, 40)]}
+
+    rules = violated("durable", *others, expires_s=expires_s, **observed)
+
+    assert is_violated == ("absence_delays_no_other_work" in rules)
 
 
 @pytest.mark.parametrize(
