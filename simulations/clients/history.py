@@ -224,6 +224,7 @@ class History:
         has_second_mesh: most nodes lost their disks, and formed a new mesh because they could not reach the others.
             When the meshes met, the later write of each single-writer state replaced the earlier write.
         stalled_spans: (node, from, to) of each time that a process was stopped, slowed down, or waited for its disk.
+        host_crashes_ns: when each actor host ended, by a fault or for a release.
         identities: how many replica ids were made.
         updates: how often an update was applied.
         conclusions: the membership changes of all nodes, in order.
@@ -244,6 +245,7 @@ class History:
     still_lost: list[tuple[str, int]] = field(default_factory=list)
     has_second_mesh: bool = False
     stalled_spans: list[tuple[str, int, int]] = field(default_factory=list)
+    host_crashes_ns: list[int] = field(default_factory=list)
     identities: int = 0
     updates: int = 0
     ended_ns: int = 0

@@ -34,7 +34,7 @@ from simulations.checks.connectivity import has_good_links
 from simulations.clients.history import History
 from simulations.clients.workload import SYSTEM
 from simulations.runs.plan import RunPlan
-from simulations.world.cluster import Cluster
+from simulations.world.cluster import HOST_RESTART_NS_MAX, Cluster
 from simulations.world.node import SimulatedNode
 from simulations.world.workloads import Workload
 
@@ -183,9 +183,19 @@ class QueueWork(Workload):
             return "while it was paused"
         if item.action == JOB:
             self._job_starts_ns = [at_ns for at_ns in self._job_starts_ns if at_ns > now_ns - SECOND_NS] + [now_ns]
-            if len(self._job_starts_ns) > STARTS_PER_S:
+            if len(self._job_starts_ns) > STARTS_PER_S + self._early_starts():
                 return "above the rate"
         return "after it was dropped" if item.is_dropped else ""
+
+    def _early_starts(self) -> int:
+        """Returns how many jobs may have started early in the last second: one at each node, if a host has restarted.
+
+        Other workloads restart the hosts for a release, even without faults. That moves the pacer, and so does the
+        host's return.
+        """
+        since_ns = self._scheduler.now_ns - HOST_RESTART_NS_MAX - SECOND_NS
+        has_restarted = any(at_ns > since_ns for at_ns in self._history.host_crashes_ns)
+        return len(self._cluster.names) if has_restarted else 0
 
     def _is_paused(self, name: str) -> bool:
         """Whether all nodes are running, and have a pause of an action."""
