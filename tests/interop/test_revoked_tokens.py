@@ -4,7 +4,7 @@ import shutil
 
 import pytest
 
-from crdtmesh.sdk import CallError, Client
+from crdtmesh.sdk import Client, ConnectionLost, Forbidden
 from tests.e2e.cli import crdtmesh, eventually
 from tests.interop.released import PREVIOUS, has_release
 from tests.interop.versions import CURRENT, Versions
@@ -38,8 +38,7 @@ async def test_previous_release_stores_a_revocation_and_obeys_it_after_its_upgra
             async with Client(f"tls:127.0.0.1:{mesh.nodes[name].grpc.rpartition(':')[2]}") as client:
                 try:
                     await client.status()
-                except CallError as error:
-                    assert "forbidden" == error.code  # noqa: PT017 - either outcome is a result
+                except Forbidden:
                     return False
         return True
 
@@ -48,7 +47,10 @@ async def test_previous_release_stores_a_revocation_and_obeys_it_after_its_upgra
             return [True, True] == [member.is_linked for member in await client.members()]
 
     async def is_refused():
-        return not await accepts("a")
+        try:
+            return not await accepts("a")
+        except ConnectionLost:  # the revocation has ended a connection that was already open
+            return False
 
     for line in ("certs init", "certs issue a", "certs issue b"):
         await admin(line)
