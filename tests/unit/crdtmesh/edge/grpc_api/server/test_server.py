@@ -149,8 +149,9 @@ class Consuming(actors_pb2_grpc.ActorsServicer):
     """Serves `Consume` on a fake node."""
 
     async def Consume(self, requests: Any, context: Any) -> None:  # noqa: N802 - the name is the protocol's
-        pending = Mock(request=AsyncMock(return_value=("", b"")))
-        await Messages(Mock(), pending, Access("home"), system="shop").consume(requests, context)
+        engine, pending = Mock(), Mock(request=AsyncMock(return_value=("", b"")))
+        engine.runtime.reports.remote_state_refusal.return_value = None
+        await Messages(engine, pending, Access("home"), system="shop").consume(requests, context)
 
 
 @pytest.mark.parametrize("is_first", [True, False])
@@ -165,6 +166,7 @@ async def test_unparsable_consume_message_is_a_client_error(tmp_path: Path, is_f
             for message in (*valid, b"\xff"):
                 await call.write(message)
             assert grpc.StatusCode.INVALID_ARGUMENT == await call.code()
+            assert "Error parsing message" in await call.details()
     finally:
         await server.stop(grace_s=0)
 
