@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import json
 from pathlib import Path
@@ -109,8 +110,9 @@ async def test_a_handler_that_reads_its_requests_keeps_what_it_did_before_it_fai
         add = method(channel, "stream_unary", "Desk/Sum")
         assert 5 == await add(iter(numbers(2, 3)))
 
-        with pytest.raises(grpc.aio.AioRpcError, match="-1 is below zero") as raised:
-            await add(iter(numbers(4, -1, 6)))
+        # The asyncio client would lose the status if the failure overtook the last write.
+        with grpc.insecure_channel(node.grpc) as blocking, pytest.raises(grpc.RpcError, match="-1 is below") as raised:
+            await asyncio.to_thread(method(blocking, "stream_unary", "Desk/Sum"), iter(numbers(4, -1, 6)))
         assert grpc.StatusCode.OUT_OF_RANGE is raised.value.code()
         assert "unknown" == dict(raised.value.trailing_metadata() or ())["crdtmesh-outcome"]
 
