@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"iter"
-	"strings"
 	"time"
 
 	"connectrpc.com/connect"
@@ -102,17 +101,22 @@ type KeptMessage[T any] struct {
 }
 
 // Accept acknowledges the message. The answer (nil for none) goes to the publisher's reply action, if it named one.
+// If it cannot be encoded or exceeds 15 MiB, the message is not acknowledged.
 func (k KeptMessage[T]) Accept(answer any) error {
 	value, err := anyOf(answer)
-	if err == nil {
-		k.take(&wire.Taken{Id: k.id, Answer: value})
+	if err != nil {
+		return err
 	}
-	return err
+	if size := len(value.GetValue()); size > callSizeMax {
+		return notApplied("invalid_request", "an answer of %d bytes exceeds %d", size, callSizeMax)
+	}
+	k.take(&wire.Taken{Id: k.id, Answer: value})
+	return nil
 }
 
 // Reject asks for redelivery, after 1, 2, 4 and so on seconds. After eight redeliveries the message is a dead letter.
 func (k KeptMessage[T]) Reject(reason string) {
-	reason = strings.ToValidUTF8(reason, "\ufffd")
+	reason = shortened(reason)
 	k.take(&wire.Taken{Id: k.id, Rejected: &reason})
 }
 

@@ -18,7 +18,8 @@ from tests.e2e.conftest import Nodes
 from tests.sdks.programs import build_source
 
 # With a second argument, each program reads that subscription. It prints a message, and accepts it after a line of
-# input, unless the line says "reject". Without one, it hosts the actor `work`.
+# input, unless the line says "reject", or "large" for an oversized answer and reason. Without one, it hosts the
+# actor `work`.
 IN_GO = """package main
 
 import (
@@ -28,6 +29,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"strings"
 	"time"
 
 	. "example.com/crdtmesh"
@@ -55,6 +57,9 @@ func main() {
 			fmt.Println(message.Value)
 			if lines.Scan(); lines.Text() == "reject" {
 				message.Reject("not now")
+			} else if lines.Text() == "large" {
+				large := strings.Repeat("x", 17<<20)
+				message.Reject(message.Accept(large).Error() + large)
 			} else {
 				_ = message.Accept(nil)
 			}
@@ -115,8 +120,12 @@ if (name) {
   const lines = createInterface(process.stdin)[Symbol.asyncIterator]()
   for await (const message of mesh.subscribe('s/orders', { name, inOrder: name === 'ordered' })) {
     console.log(message.value)
-    if ((await lines.next()).value === 'reject') message.reject('not now')
-    else message.accept()
+    const { value: line } = await lines.next()
+    if (line === 'reject') message.reject('not now')
+    else if (line === 'large') {
+      const large = 'x'.repeat(17 << 20)
+      try { message.accept(large) } catch (error) { message.reject(error.message + large) }
+    } else message.accept()
   }
 }
 assert.throws(() => actor('bad', Stateless, { x() {} }, { listens: { a: 'x' }, inOrder: ['a'] }), TypeError)
@@ -164,8 +173,12 @@ async def read(name):
     async with Client(sys.argv[1]) as client:
         async for message in client.subscribe("s", "orders", name=name, in_order=name == "ordered"):
             print(message.value, flush=True)
-            is_rejected = await asyncio.to_thread(input) == "reject"
-            await (message.reject("not now") if is_rejected else message.accept())
+            line = await asyncio.to_thread(input)
+            large = "x" * (17 << 20) if line == "large" else None
+            try:
+                await (message.reject("not now") if line == "reject" else message.accept(large))
+            except ValueError as error:
+                await message.reject(f"{error}{large}")
 
 if sys.argv[2:]:
     asyncio.run(read(sys.argv[2]))
@@ -315,6 +328,21 @@ async def test_ordered_reader_gets_one_message_at_a_time_and_a_standby_continues
             standby.stdin.write(b"\n")
         for collector in collectors:
             collector.cancel()
+
+
+@every_language
+async def test_oversized_answer_is_refused_and_oversized_reason_is_shortened(command, tmp_path):
+    async with bed_of(command, tmp_path) as bed:
+        await bed.client.create_subscription("s", "orders", "ordered")
+        for number in (1, 2):
+            await bed.client.publish("s", "orders", number, keep=True)
+        reader = await bed.start("ordered")
+        reader.stdin.write(b"large\n")
+        assert [1, 1] == [await printed(reader) for _ in range(2)]
+        (reason,) = {call.reason for call in await bed.client.kept_calls()} - {""}
+        assert f"exceeds {15 << 20}xxx" in reason
+        reader.stdin.write(b"\n")
+        assert 2 == await printed(reader)
 
 
 @without_python

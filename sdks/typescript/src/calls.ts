@@ -21,7 +21,7 @@ const STATE_TYPE = 'type.googleapis.com/crdtmesh.v1.Value'
 const GRACE_MS = 250
 
 /** A node accepts messages up to 16 MiB, and a larger message would end the stream with all its calls. */
-const CALL_SIZE_MAX = 15 * 1024 * 1024
+export const CALL_SIZE_MAX = 15 * 1024 * 1024
 const BATCH_SIZE_MAX = 1024 * 1024
 const BATCH_CALLS_MAX = 4_096
 

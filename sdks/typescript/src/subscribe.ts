@@ -1,6 +1,8 @@
 /** Subscriptions to topics. */
 import { create } from '@bufbuild/protobuf'
-import { MeshError } from './errors.js'
+import { FAILURE_CHARS_MAX } from './answers.js'
+import { CALL_SIZE_MAX } from './calls.js'
+import { MeshError, notApplied } from './errors.js'
 import { follow, reopened } from './follow.js'
 import { fullName } from './handles.js'
 import { anyOf } from './invocations.js'
@@ -22,7 +24,7 @@ export interface Message<T> {
 export interface KeptMessage<T> extends Message<T> {
   /** Stays the same when the message is redelivered. */
   readonly operationId: string
-  /** Acknowledges the message. The answer goes to the publisher's reply action, if it named one. */
+  /** Acknowledges the message. The answer, of at most 15 MiB, goes to the publisher's reply action, if it named one. */
   accept(answer?: unknown): void
   /** Asks for redelivery, after 1, 2, 4 and so on seconds. After eight redeliveries the message is a dead letter. */
   reject(reason?: string): void
@@ -54,10 +56,17 @@ export async function* consume<T>(
       publisher: publisher ? fullName(publisher) : '',
       lagged: 0,
       operationId,
-      accept: (answer) => reader.answer({ id, answer: anyOf(answer).value }),
-      reject: (rejected = 'rejected') => reader.answer({ id, rejected }),
+      accept: (answer) => reader.answer({ id, answer: encodeAnswer(answer) }),
+      reject: (rejected = 'rejected') => reader.answer({ id, rejected: String(rejected).slice(0, FAILURE_CHARS_MAX) }),
     }
   }
+}
+
+function encodeAnswer(answer: unknown) {
+  const { value } = anyOf(answer)
+  const size = value?.value.length ?? 0
+  if (size > CALL_SIZE_MAX) throw notApplied('invalid_request', `an answer of ${size} bytes exceeds ${CALL_SIZE_MAX}`)
+  return value
 }
 
 function read<T>(topic: string, value: { typeUrl: string; value: Uint8Array } | undefined): T {

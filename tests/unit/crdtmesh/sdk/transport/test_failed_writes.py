@@ -99,6 +99,12 @@ async def test_subscription_resumes(proxy):
             assert first.value < (await anext(messages)).value
 
 
+async def test_subscription_that_can_never_be_sent_is_refused(proxy):
+    async with asyncio.timeout(HANG_S), Client(proxy.address) as client:
+        with pytest.raises(payloads.PayloadError, match="exceeds"):
+            await anext(client.subscribe("shops", "orders", name="x" * (17 << 20)))
+
+
 @pytest.mark.parametrize(
     "call",
     [lambda client: client.publish("shops", "sold", 1), lambda client: client.invoke("shops", "list", "add")],
