@@ -122,7 +122,7 @@ func (k KeptMessage[T]) Reject(reason string) {
 
 // Consume yields the messages of a named subscription, until the context ends:
 //
-//	for message, err := range crdtmesh.Consume[Order](ctx, mesh, "shop", "orders", "billing") { ... message.Accept(nil) }
+//	for message, err := range crdtmesh.Consume[Order](ctx, mesh, "shop", "orders", "billing") { ... err = message.Accept(nil) }
 //
 // The subscription begins with the first call, and outlives the program until [Mesh.Unsubscribe]. All programs that read the same name
 // share its messages. A value that is not a T comes with an error; reject that message.
