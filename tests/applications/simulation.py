@@ -318,11 +318,15 @@ class _ClusterDriver(Driver):
         self._broken_link.close()
         office = self.client(self.nodes[-1])
         if partition.parting == "removal":
-            await self._insist(office.remove_member, partition.target)
+            await self._insist(self._remove_member, partition.target)
         for row in await office.kept_calls() if partition.parting == "postponement" else ():
             if row.action == POSTPONED:
                 call_id = f"{row.action} {row.argument}"
                 await office.send(SYSTEM, row.actor, row.action, row.argument, delay=NAMED_DELAY_S, call_id=call_id)
+
+    async def _remove_member(self, node: str) -> None:
+        if not machines_of(self.world).is_working(node):  # the end of another fault starts all nodes that are off
+            await self.client(self.nodes[-1]).remove_member(node)
 
     async def _join(self, join: Join) -> None:
         machines = machines_of(self.world)
