@@ -101,7 +101,7 @@ type KeptMessage[T any] struct {
 }
 
 // Accept acknowledges the message. The answer (nil for none) goes to the publisher's reply action, if it named one.
-// If it cannot be encoded or exceeds 15 MiB, the message is not acknowledged.
+// If the answer cannot be encoded or exceeds 15 MiB, Accept returns an error and acknowledges nothing.
 func (k KeptMessage[T]) Accept(answer any) error {
 	value, err := anyOf(answer)
 	if err != nil {
