@@ -6,8 +6,8 @@ A node latches in four ways:
   not enough, because a member may have been rolled back or added meanwhile.
 - It reads another node's announcement of a latch (`Announcer`).
 - It accepts a link whose hello has the latch.
-- It is the first to use a feature of this release. A sole node latches in no other way, so until then it can be rolled
-  back, or join a mesh of the previous release.
+- It is the first to use a feature of this release, or it is a sole node and writes a new format. A sole node latches in
+  no other way, so until then it can be rolled back, or join a mesh of the previous release.
 
 A node with an older member refuses a latched peer, unless that peer is a member too. Otherwise:
 

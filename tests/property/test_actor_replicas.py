@@ -89,6 +89,7 @@ class Node:
         runtime = Runtime(
             RuntimeOptions(), placement=placement, replica=self.replica, encode_state=encode_state, now_ns=0
         )
+        runtime.upgrade.latch()
         self.engine = Engine(
             self.replica,
             runtime,

@@ -350,9 +350,6 @@ type StatusResponse struct {
 	// Recommendations. Unlike warnings, they do not indicate a problem.
 	Hints  []string       `protobuf:"bytes,41,rep,name=hints,proto3" json:"hints,omitempty"`
 	Pauses []*PauseStatus `protobuf:"bytes,50,rep,name=pauses,proto3" json:"pauses,omitempty"`
-	// previous release: its SDKs read these two, which are always true.
-	KnowsRates       bool `protobuf:"varint,51,opt,name=knows_rates,json=knowsRates,proto3" json:"knows_rates,omitempty"`
-	KnowsInitEffects bool `protobuf:"varint,57,opt,name=knows_init_effects,json=knowsInitEffects,proto3" json:"knows_init_effects,omitempty"`
 	// Those of `hosts` that serve actors and run beside the node: they connected without credentials, or are called on
 	// loopback.
 	LocalHosts *uint32 `protobuf:"varint,70,opt,name=local_hosts,json=localHosts,proto3,oneof" json:"local_hosts,omitempty"`
@@ -568,20 +565,6 @@ func (x *StatusResponse) GetPauses() []*PauseStatus {
 		return x.Pauses
 	}
 	return nil
-}
-
-func (x *StatusResponse) GetKnowsRates() bool {
-	if x != nil {
-		return x.KnowsRates
-	}
-	return false
-}
-
-func (x *StatusResponse) GetKnowsInitEffects() bool {
-	if x != nil {
-		return x.KnowsInitEffects
-	}
-	return false
 }
 
 func (x *StatusResponse) GetLocalHosts() uint32 {
@@ -2976,7 +2959,8 @@ const file_crdtmesh_v1_cluster_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\")\n" +
 	"\rStatusRequest\x12\x18\n" +
-	"\adigests\x18\x01 \x01(\bR\adigests\"\xb3\v\n" +
+	"\adigests\x18\x01 \x01(\bR\adigests\"\xf0\n" +
+	"\n" +
 	"\x0eStatusResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\tR\acluster\x12\x18\n" +
@@ -3003,10 +2987,7 @@ const file_crdtmesh_v1_cluster_proto_rawDesc = "" +
 	"\x0fprojection_lags\x18  \x03(\v2\x16.crdtmesh.v1.SourceLagR\x0eprojectionLags\x123\n" +
 	"\aremotes\x18( \x03(\v2\x19.crdtmesh.v1.RemoteStatusR\aremotes\x12\x14\n" +
 	"\x05hints\x18) \x03(\tR\x05hints\x120\n" +
-	"\x06pauses\x182 \x03(\v2\x18.crdtmesh.v1.PauseStatusR\x06pauses\x12\x1f\n" +
-	"\vknows_rates\x183 \x01(\bR\n" +
-	"knowsRates\x12,\n" +
-	"\x12knows_init_effects\x189 \x01(\bR\x10knowsInitEffects\x12$\n" +
+	"\x06pauses\x182 \x03(\v2\x18.crdtmesh.v1.PauseStatusR\x06pauses\x12$\n" +
 	"\vlocal_hosts\x18F \x01(\rH\x00R\n" +
 	"localHosts\x88\x01\x01\x12X\n" +
 	"\x0fawaited_members\x18G \x03(\v2/.crdtmesh.v1.StatusResponse.AwaitedMembersEntryR\x0eawaitedMembers\x127\n" +
@@ -3018,7 +2999,7 @@ const file_crdtmesh_v1_cluster_proto_rawDesc = "" +
 	"\x13AwaitedMembersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x0e\n" +
-	"\f_local_hosts\"\xa6\x01\n" +
+	"\f_local_hostsJ\x04\b3\x104J\x04\b9\x10:\"\xa6\x01\n" +
 	"\x0eStandingStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\asources\x18\x02 \x03(\tR\asources\x12%\n" +

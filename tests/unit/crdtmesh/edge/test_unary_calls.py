@@ -41,6 +41,7 @@ class Bench:
             encode_state=lambda name, value: b"",
             now_ns=0,
         )
+        runtime.upgrade.latch()
         self.engine = Engine(replica, runtime, write=self._write, send=lambda peer, channel, payload: True)
         self.pending = PendingCalls(self.engine)
         self.batches: list[list[int]] = []

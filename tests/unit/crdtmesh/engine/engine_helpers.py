@@ -37,6 +37,7 @@ class Bench:
             encode_state=lambda name, value: repr(value).encode(),
             now_ns=0,
         )
+        runtime.upgrade.latch()
         self.written: list[int] = []
         self.sent: list[tuple[str, Channel]] = []
         self.takes = True

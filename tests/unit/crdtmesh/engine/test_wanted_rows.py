@@ -38,6 +38,7 @@ async def test_engine_selects_the_transferred_rows_that_somebody_wants(interest)
     runtime = Runtime(
         RuntimeOptions(), placement=Placement("a", b"key"), replica=replica, encode_state=lambda *_: b"", now_ns=0
     )
+    runtime.upgrade.latch()
     engine = Engine(replica, runtime, write=lambda *_: None, send=lambda *_: True)
     declare, expected = INTERESTS[interest]
     declare(engine)

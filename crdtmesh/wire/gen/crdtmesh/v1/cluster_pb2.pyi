@@ -66,7 +66,7 @@ class StatusRequest(_message.Message):
     def __init__(self, digests: _Optional[bool] = ...) -> None: ...
 
 class StatusResponse(_message.Message):
-    __slots__ = ("name", "cluster", "version", "start_id", "uptime_s", "state", "listeners", "peers", "systems", "hosts", "calls", "calls_failed", "warnings", "counters", "security", "lags", "majority", "compiled", "storage", "work", "consumer_lags", "projection_lags", "remotes", "hints", "pauses", "knows_rates", "knows_init_effects", "local_hosts", "awaited_members", "standing", "absent")
+    __slots__ = ("name", "cluster", "version", "start_id", "uptime_s", "state", "listeners", "peers", "systems", "hosts", "calls", "calls_failed", "warnings", "counters", "security", "lags", "majority", "compiled", "storage", "work", "consumer_lags", "projection_lags", "remotes", "hints", "pauses", "local_hosts", "awaited_members", "standing", "absent")
     class CountersEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -106,8 +106,6 @@ class StatusResponse(_message.Message):
     REMOTES_FIELD_NUMBER: _ClassVar[int]
     HINTS_FIELD_NUMBER: _ClassVar[int]
     PAUSES_FIELD_NUMBER: _ClassVar[int]
-    KNOWS_RATES_FIELD_NUMBER: _ClassVar[int]
-    KNOWS_INIT_EFFECTS_FIELD_NUMBER: _ClassVar[int]
     LOCAL_HOSTS_FIELD_NUMBER: _ClassVar[int]
     AWAITED_MEMBERS_FIELD_NUMBER: _ClassVar[int]
     STANDING_FIELD_NUMBER: _ClassVar[int]
@@ -137,13 +135,11 @@ class StatusResponse(_message.Message):
     remotes: _containers.RepeatedCompositeFieldContainer[RemoteStatus]
     hints: _containers.RepeatedScalarFieldContainer[str]
     pauses: _containers.RepeatedCompositeFieldContainer[PauseStatus]
-    knows_rates: bool
-    knows_init_effects: bool
     local_hosts: int
     awaited_members: _containers.ScalarMap[str, str]
     standing: StandingStatus
     absent: _containers.RepeatedCompositeFieldContainer[Member]
-    def __init__(self, name: _Optional[str] = ..., cluster: _Optional[str] = ..., version: _Optional[str] = ..., start_id: _Optional[str] = ..., uptime_s: _Optional[float] = ..., state: _Optional[str] = ..., listeners: _Optional[_Iterable[str]] = ..., peers: _Optional[_Iterable[_Union[PeerStatus, _Mapping]]] = ..., systems: _Optional[_Iterable[_Union[SystemStatus, _Mapping]]] = ..., hosts: _Optional[int] = ..., calls: _Optional[int] = ..., calls_failed: _Optional[int] = ..., warnings: _Optional[_Iterable[str]] = ..., counters: _Optional[_Mapping[str, int]] = ..., security: _Optional[_Union[SecurityStatus, _Mapping]] = ..., lags: _Optional[_Iterable[_Union[PeerLag, _Mapping]]] = ..., majority: _Optional[_Union[MajorityStatus, _Mapping]] = ..., compiled: _Optional[bool] = ..., storage: _Optional[_Union[StorageStatus, _Mapping]] = ..., work: _Optional[_Iterable[_Union[WorkStatus, _Mapping]]] = ..., consumer_lags: _Optional[_Iterable[_Union[SourceLag, _Mapping]]] = ..., projection_lags: _Optional[_Iterable[_Union[SourceLag, _Mapping]]] = ..., remotes: _Optional[_Iterable[_Union[RemoteStatus, _Mapping]]] = ..., hints: _Optional[_Iterable[str]] = ..., pauses: _Optional[_Iterable[_Union[PauseStatus, _Mapping]]] = ..., knows_rates: _Optional[bool] = ..., knows_init_effects: _Optional[bool] = ..., local_hosts: _Optional[int] = ..., awaited_members: _Optional[_Mapping[str, str]] = ..., standing: _Optional[_Union[StandingStatus, _Mapping]] = ..., absent: _Optional[_Iterable[_Union[Member, _Mapping]]] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., cluster: _Optional[str] = ..., version: _Optional[str] = ..., start_id: _Optional[str] = ..., uptime_s: _Optional[float] = ..., state: _Optional[str] = ..., listeners: _Optional[_Iterable[str]] = ..., peers: _Optional[_Iterable[_Union[PeerStatus, _Mapping]]] = ..., systems: _Optional[_Iterable[_Union[SystemStatus, _Mapping]]] = ..., hosts: _Optional[int] = ..., calls: _Optional[int] = ..., calls_failed: _Optional[int] = ..., warnings: _Optional[_Iterable[str]] = ..., counters: _Optional[_Mapping[str, int]] = ..., security: _Optional[_Union[SecurityStatus, _Mapping]] = ..., lags: _Optional[_Iterable[_Union[PeerLag, _Mapping]]] = ..., majority: _Optional[_Union[MajorityStatus, _Mapping]] = ..., compiled: _Optional[bool] = ..., storage: _Optional[_Union[StorageStatus, _Mapping]] = ..., work: _Optional[_Iterable[_Union[WorkStatus, _Mapping]]] = ..., consumer_lags: _Optional[_Iterable[_Union[SourceLag, _Mapping]]] = ..., projection_lags: _Optional[_Iterable[_Union[SourceLag, _Mapping]]] = ..., remotes: _Optional[_Iterable[_Union[RemoteStatus, _Mapping]]] = ..., hints: _Optional[_Iterable[str]] = ..., pauses: _Optional[_Iterable[_Union[PauseStatus, _Mapping]]] = ..., local_hosts: _Optional[int] = ..., awaited_members: _Optional[_Mapping[str, str]] = ..., standing: _Optional[_Union[StandingStatus, _Mapping]] = ..., absent: _Optional[_Iterable[_Union[Member, _Mapping]]] = ...) -> None: ...
 
 class StandingStatus(_message.Message):
     __slots__ = ("name", "sources", "missing_events", "lacks_directory", "parted")

@@ -49,6 +49,7 @@ def engines(*names: str, deliver: Deliver = at_once, options: ReplicationOptions
             encode_state=lambda kind, value: values.value_from_plain(kind, value).SerializeToString(),
             now_ns=0,
         )
+        runtime.upgrade.latch()
 
         def write(seq: int, records: Sequence[Record], name: str = name) -> None:
             asyncio.get_running_loop().call_soon(lambda: made[name].persisted(seq, None))

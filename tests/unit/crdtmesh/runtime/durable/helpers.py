@@ -34,6 +34,7 @@ def restart(node: Node, *, now_ns: int = 0) -> None:
     node.runtime = Runtime(
         RuntimeOptions(), placement=placement, replica=node.replica, encode_state=lambda *_: b"", now_ns=now_ns
     )
+    node.runtime.upgrade.latch()
 
 
 def ticking(actor: ActorAddress = ECHO, **changes: Any) -> Any:

@@ -58,6 +58,7 @@ class Bench:
         runtime = Runtime(
             RuntimeOptions(), placement=Placement("a", b"key"), replica=replica, encode_state=self._encode, now_ns=0
         )
+        runtime.upgrade.latch()
         self.engine = Engine(replica, runtime, write=self._write, send=lambda *_: True)
         self.replies: asyncio.Queue[tuple[int, bytes]] = asyncio.Queue()
         self.batches: asyncio.Queue[actors_pb2.TurnBatch] = asyncio.Queue()

@@ -76,6 +76,7 @@ class Node:
             encode_state=lambda name, value: values.value_from_plain(name, value).SerializeToString(),
             now_ns=0,
         )
+        runtime.upgrade.latch()
         self.engine = Engine(replica, runtime, write=write, send=lambda *_: True, wall_ms=lambda: 2 * 10**12)
         self.answers: asyncio.Queue[UnaryAnswer] = asyncio.Queue()
         self.large = LargeUpdates(self.engine)

@@ -74,6 +74,7 @@ async def test_answer_waits_for_what_it_shows_and_not_for_later_updates() -> Non
         encode_state=lambda name, value: values.value_from_plain(name, value).SerializeToString(),
         now_ns=0,
     )
+    runtime.upgrade.latch()
     engine = Engine(replica, runtime, write=write, send=lambda peer, channel, payload: True)
     servicer = state.StateServicer(engine, PendingCalls(engine), system="shops")
 

@@ -59,6 +59,7 @@ class DiskNode(Node):
             encode_state=lambda *_: b"",
             now_ns=self.now_ns,
         )
+        self.runtime.upgrade.latch()
         self.pushes, self.calls_to_peers, self.turns = [], [], {}
 
     def persist(self, output: Persist) -> None:
