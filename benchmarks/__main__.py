@@ -20,6 +20,7 @@ from benchmarks.harness import PAIRS_MIN, Options, progress
 from benchmarks.measures import Line
 from benchmarks.processes import ChildFailed, Children, filesystem_of
 from crdtmesh.config.settings import nearest
+from crdtmesh.version import is_compiled
 
 BENCHMARKS: Final = (
     "shared_state",
@@ -102,7 +103,7 @@ def _run(names: Sequence[str], options: Options, *, as_json: bool) -> int:
             # Servers of one benchmark are gone before the next one starts.
             with Children(options.scratch_parent) as children:
                 for line in load(name).run(children, options):
-                    print(line.to_json() if as_json else line.to_text(), flush=True)
+                    print(line.to_json(is_compiled=is_compiled()) if as_json else line.to_text(), flush=True)
         except ChildFailed as error:
             progress(f"error: {name}: {error}")
             status = 1

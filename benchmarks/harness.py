@@ -100,6 +100,7 @@ class Side:
 
     Attributes:
         command: module and arguments for `python -m`; the job is appended.
+        python: the client's interpreter.
         servers: the processes of this side.
         address: the address that the client calls; None for the first server's.
         case: selects the client's work; see `Job.case`.
@@ -109,6 +110,7 @@ class Side:
     """
 
     command: Sequence[str]
+    python: str = sys.executable
     servers: Sequence[Server] = ()
     address: str | None = None
     case: str = ""
@@ -150,13 +152,13 @@ def compare_sides(
 
     def fixed_rate_p99_ms(side: Side) -> float | None:
         job = replace(job_of(side), rate=FIXED_RATE, seconds=FIXED_RATE_S * min(1, options.seconds))
-        return children.client(side.command, job).p99_ms
+        return children.client(side.command, job, side.python).p99_ms
 
     def measure(side: Side) -> Measure:
         job = job_of(side)
         warm_up = replace(job, seconds=min(job.seconds, _WARMUP_ROUND_S))
         jobs = itertools.chain([warm_up], itertools.repeat(job))
-        return lambda: children.client(side.command, next(jobs))
+        return lambda: children.client(side.command, next(jobs), side.python)
 
     label = f"{bench} {case} {concurrency} in flight"
     samples = alternate({name: measure(side) for name, side in sides.items()}, pairs=options.pairs, label=label)

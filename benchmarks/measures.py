@@ -1,6 +1,7 @@
 """Measures: samples, ratios of alternated pairs, and the JSON line of a comparison.
 
 Nothing here starts a process. A *sample* is one run of one side, and a *round* is one run of every side.
+The peers that run on an older Python import this module too, so it imports nothing of crdtmesh.
 """
 
 from __future__ import annotations
@@ -14,8 +15,6 @@ import statistics
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any
-
-from crdtmesh.version import is_compiled
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -97,7 +96,6 @@ class Line:
         base_max_ms, max_ms: both sides' medians over the rounds; see `Sample`.
         base_fixed_rate_p99_ms, fixed_rate_p99_ms: both sides' 99th percentiles of the latency at `harness.FIXED_RATE`.
         unit: the unit of the rates. None means bytes for a case named `..._bytes`, and otherwise operations per second.
-        compiled: whether the subject had compiled cores.
     """
 
     bench: str
@@ -121,11 +119,10 @@ class Line:
     base_fixed_rate_p99_ms: float | None = None
     fixed_rate_p99_ms: float | None = None
     unit: str | None = None
-    compiled: bool = field(default_factory=is_compiled)
 
-    def to_json(self) -> str:
-        """The line as JSON, figures rounded to four significant digits."""
-        return json.dumps(_rounded(dataclasses.asdict(self)))
+    def to_json(self, *, is_compiled: bool) -> str:
+        """The line as JSON, with four significant digits, and with whether the subject had compiled cores."""
+        return json.dumps(_rounded(dataclasses.asdict(self)) | {"compiled": is_compiled})
 
     def to_text(self) -> str:
         """Formats the line for people."""

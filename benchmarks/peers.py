@@ -2,17 +2,22 @@
 
 from __future__ import annotations
 
-import importlib.metadata
 import re
 import shutil
 import subprocess
+import sys
 from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final
 
 from benchmarks.harness import progress
+from benchmarks.processes import ROOT
+
+PYTHON_314: Final = str(ROOT / ".venv/peers314/bin/python")
+"""The interpreter of the peers that have no build for Python 3.15. What their processes import must run on it."""
 
 _EXTRA: Final = "pip install '.[bench]'"
+_OWN_PYTHON: Final = "install Python 3.14, and run make peers314"
 _JDK: Final = "install a JDK of Java 25 or newer"
 _PROGRAMS: Final = "put it on PATH; benchmarks/README.md says how to get it"
 
@@ -30,12 +35,14 @@ class Peer:
         remedy: how to install it.
         version_argument: makes the program print its version. None means that this is a Python package.
         oldest: the oldest version that works.
+        python: the interpreter that has the package.
     """
 
     name: str
     remedy: str
     version_argument: str | None = None
     oldest: tuple[int, ...] = ()
+    python: str = sys.executable
 
     def version(self) -> str:
         """Returns the installed version, or raises `Missing`."""
@@ -48,10 +55,12 @@ class Peer:
 
     def _installed(self) -> str | None:
         if self.version_argument is None:
-            return next((each.version for each in importlib.metadata.distributions(name=self.name)), None)
-        if shutil.which(self.name) is None:
+            command = [self.python, "-c", f"from importlib.metadata import version; print(version({self.name!r}))"]
+        else:
+            command = [self.name, self.version_argument]
+        if shutil.which(command[0]) is None:
             return None
-        output = subprocess.run([self.name, self.version_argument], capture_output=True, text=True, check=False).stdout
+        output = subprocess.run(command, capture_output=True, text=True, check=False).stdout
         found = re.search(r"\d+\.\d+[\w.-]*", output)
         return found[0] if found else None
 
@@ -74,11 +83,15 @@ REDIS: Final = (
     Peer("hiredis", _EXTRA),
     Peer("valkey-glide", _EXTRA),
 )
-ETCD: Final = (Peer("etcd", _PROGRAMS, "--version", (3, 4)), Peer("aetcd", _EXTRA), Peer("etcd-client-py", _EXTRA))
+ETCD: Final = (
+    Peer("etcd", _PROGRAMS, "--version", (3, 4)),
+    Peer("aetcd", _EXTRA),
+    Peer("etcd-client-py", _OWN_PYTHON, python=PYTHON_314),
+)
 # JetStream has counters since 2.12.
 NATS: Final = (Peer("nats-server", _PROGRAMS, "-v", (2, 12)), Peer("nats-py", _EXTRA))
 DRAMATIQ: Final = (*REDIS, Peer("dramatiq", _EXTRA))
-RAY: Final = (Peer("ray", _EXTRA, oldest=(2, 61)),)
+RAY: Final = (Peer("ray", _OWN_PYTHON, oldest=(2, 61), python=PYTHON_314),)
 RESTATE: Final = (
     Peer("restate-server", _PROGRAMS, "--version", (1, 8)),
     Peer("restate-sdk", _EXTRA),

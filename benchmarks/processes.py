@@ -102,7 +102,13 @@ class Children:
         return path
 
     def server(
-        self, name: str, command: Sequence[str], *, timeout_s: float = READY_TIMEOUT_S, machine: Machine = LOCAL
+        self,
+        name: str,
+        command: Sequence[str],
+        *,
+        timeout_s: float = READY_TIMEOUT_S,
+        machine: Machine = LOCAL,
+        python: str = sys.executable,
     ) -> Server:
         """Starts `python -m COMMAND` and waits for its ready line.
 
@@ -111,7 +117,7 @@ class Children:
         """
         log = self.folder(name) / "log"
         with log.open("w") as errors:
-            process = self._start(command, stderr=errors, machine=machine)
+            process = self._start(command, python, stderr=errors, machine=machine)
         lines: queue.Queue[str | None] = queue.Queue()
         threading.Thread(target=_read, args=(process.stdout, lines), daemon=True).start()
         deadline_s = time.monotonic() + timeout_s
@@ -127,13 +133,13 @@ class Children:
                 if isinstance(fields, dict) and fields.get("event") == "ready":
                     return Server(process, fields)
 
-    def client(self, command: Sequence[str], job: Job) -> Sample:
+    def client(self, command: Sequence[str], job: Job, python: str = sys.executable) -> Sample:
         """Runs one client to its end.
 
         Raises:
             ChildFailed: the client failed or timed out. Its error output is on standard error.
         """
-        process = self._start([*command, job.to_json()], stderr=None)
+        process = self._start([*command, job.to_json()], python, stderr=None)
         try:
             out, _ = process.communicate(timeout=job.seconds + CLIENT_GRACE_S)
         except subprocess.TimeoutExpired:
@@ -153,10 +159,10 @@ class Children:
             self._stop(process)
 
     def _start(
-        self, command: Sequence[str], *, stderr: IO[str] | None, machine: Machine = LOCAL
+        self, command: Sequence[str], python: str, *, stderr: IO[str] | None, machine: Machine = LOCAL
     ) -> subprocess.Popen[str]:
         process = subprocess.Popen(
-            [*machine.prefix, sys.executable, "-m", *command],
+            [*machine.prefix, python, "-m", *command],
             cwd=ROOT,
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,

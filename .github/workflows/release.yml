@@ -32,7 +32,7 @@ jobs:
       - uses: actions/checkout@v5
       - run: pipx run --spec 'cibuildwheel>=3.2,<4' cibuildwheel --output-dir dist
         env:
-          CIBW_BUILD: cp314-* cp315-*
+          CIBW_BUILD: cp315-*
           CIBW_SKIP: "*-musllinux_*"
           CIBW_ENVIRONMENT: CRDTMESH_COMPILE=1
           CIBW_TEST_COMMAND: crdtmesh demo --seconds 5

@@ -14,10 +14,6 @@ concurrency:
 
 jobs:
   quick:
-    strategy:
-      fail-fast: false
-      matrix:
-        python: ["3.14", "3.15"]
     runs-on: ubuntu-latest
     timeout-minutes: 30
     steps:
@@ -26,22 +22,18 @@ jobs:
           fetch-depth: 0 # tests run earlier releases from the history
       - uses: actions/setup-python@v6
         with:
-          python-version: ${{ matrix.python }}
+          python-version-file: .python-version
       - run: make test PYTHON=python
 
   # Much of `make test` needs Linux. These are the tests that Linux runs with a simulated macOS, and the portable suites.
   macos:
-    strategy:
-      fail-fast: false
-      matrix:
-        python: ["3.14", "3.15"]
     runs-on: macos-latest
     timeout-minutes: 30
     steps:
       - uses: actions/checkout@v5
       - uses: actions/setup-python@v6
         with:
-          python-version: ${{ matrix.python }}
+          python-version-file: .python-version
       - run: make setup PYTHON=python
       - run: .venv/bin/python -m pytest -q tests/e2e/deployment/test_macos.py
       - run: .venv/bin/python -m pytest -q -n auto tests/property tests/simulation/test_seeds.py
@@ -57,7 +49,7 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.15"
+          python-version-file: .python-version
       - run: python -m pip install .
       - run: python -P -c "from crdtmesh.sdk import Client, Host, sync"
       - run: (crdtmesh status --timeout 10 2>&1 || true) | grep "start a node" # a refusal takes two seconds
@@ -66,7 +58,7 @@ jobs:
   all:
     runs-on: ubuntu-latest
     container:
-      image: python:3.14-bookworm
+      image: python:3.15-bookworm
       options: --init --privileged # tests create network namespaces
     timeout-minutes: 60
     steps:

@@ -84,6 +84,8 @@ def run(children: Children, options: Options) -> Iterator[Line]:
             system: side(command=(f"{__name__}.{system}",), servers=servers, address=address)
             for system, (servers, address) in started.items()
         }
+        if "ray" in sides:
+            sides["ray"] = replace(sides["ray"], python=peers.PYTHON_314)
         ours = sides[case.module]
         bases = {peer: sides[peer] for peer in installed if peer in case.peers}
         if case.work == "synced_put":

@@ -18,6 +18,7 @@ from unittest import mock
 from benchmarks.actor_calls import workloads
 from benchmarks.load import Job, announce, run_client
 from benchmarks.measures import Sample
+from benchmarks.peers import PYTHON_314
 from benchmarks.processes import Children, Server
 
 # Ray reads these when it is imported. Despite its name, the second also applies on Linux, where it keeps Ray from
@@ -66,7 +67,8 @@ class Accounts:
 
 def start(children: Children) -> tuple[list[Server], str]:
     """Starts the node with its actor, and returns it with its address."""
-    server = children.server("ray", [__name__, "serve", str(children.folder("ray-data"))], timeout_s=90)
+    command = [__name__, "serve", str(children.folder("ray-data"))]
+    server = children.server("ray", command, timeout_s=90, python=PYTHON_314)
     return [server], server.address
 
 

@@ -84,6 +84,8 @@ def _compare(children: Children, options: Options, name: str, case: Case) -> Ite
     bases = {client: side(command=(f"{__name__}.{_MODULES[client]}",), servers=servers) for client in case.clients}
     if PIPELINED in bases:  # at a fixed rate, it would send whole batches
         bases[PIPELINED] = dataclasses.replace(bases[PIPELINED], with_fixed_rate=False)
+    if ETCD_CLIENT in bases:
+        bases[ETCD_CLIENT] = dataclasses.replace(bases[ETCD_CLIENT], python=peers.PYTHON_314)
     ours = side(command=(f"{__name__}.crdtmesh",), servers=nodes, address=str(nodes[0].ready["grpc"]))
     yield from compare_sides(
         children,

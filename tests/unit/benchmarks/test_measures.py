@@ -54,7 +54,7 @@ def test_line_without_base_says_null() -> None:
         p50_ms=12.0,
         p99_ms=40.0,
     )
-    fields = json.loads(line.to_json())
+    fields = json.loads(line.to_json(is_compiled=False))
     assert fields["ratio"] is None
     assert fields["base"] is None
     assert "p50 12 ms, p99 40 ms" in line.to_text()
