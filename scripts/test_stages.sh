@@ -5,7 +5,6 @@ export PYTHON=${PYTHON:-.venv/bin/python}
 BIN=$(dirname "$PYTHON")
 # Tests start thousands of processes. Without cached byte code, each process would compile all sources first.
 unset PYTHONDONTWRITEBYTECODE
-export PYTHONTZPATH=/usr/share/zoneinfo # tests use the zone `localtime`, which conda-forge's own zones lack
 started=$(date +%s)
 work=$(mktemp -d)
 

@@ -7,7 +7,7 @@ import math
 import resource
 from typing import Final
 
-from crdtmesh.common.operating_system import open_descriptors
+import psutil  # type: ignore[import-untyped]
 
 # `OPEN_MAX` of macOS, where the hard limit is unlimited but the soft limit must not be.
 _INSTEAD_OF_UNLIMITED: Final = 10_240
@@ -26,7 +26,7 @@ def descriptors() -> tuple[int, float]:
     """Returns the number of open file descriptors, and the limit."""
     most, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     try:
-        used = open_descriptors()
-    except OSError:  # listing them needs a descriptor too
+        used = psutil.Process().num_fds()
+    except psutil.Error, OSError:  # listing them needs a descriptor too
         used = most
     return used, math.inf if most == resource.RLIM_INFINITY else most

@@ -88,7 +88,11 @@ class ProcessTree(ABC):
 
 
 class _AdoptedTree(ProcessTree):
-    """For Linux: this process becomes a subreaper, so it adopts the command's orphans and none can escape."""
+    """For Linux: this process becomes a subreaper, so it adopts the command's orphans and none can escape.
+
+    psutil cannot replace this. A scan misses a daemon that has left its parent and cleared its environment, and
+    `Process.children` fails where `/proc/stat` is hidden, as under systemd's `ProcSubset=pid`.
+    """
 
     def __init__(self) -> None:
         import ctypes

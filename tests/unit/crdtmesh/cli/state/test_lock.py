@@ -23,6 +23,7 @@ RUN = (
         ("sleep 1000 & echo $!; wait", signal.SIGHUP, 128 + signal.SIGTERM),
         ("sleep 1000 & echo $!; wait", signal.SIGTERM, 128 + signal.SIGTERM),
         ("sleep 1000 & echo $!; exit 3", None, 3),
+        ("env -i setsid sleep 1000 & echo $!; sleep 0.1", None, 0),  # a daemon, which only a subreaper finds
     ],
 )
 def test_no_child_of_the_command_is_left(script: str, told: signal.Signals | None, code: int) -> None:

@@ -1,4 +1,4 @@
-"""Cron schedules when a zone's rules change, have two sources, or cannot be read."""
+"""Cron schedules when a zone's rules change or cannot be read."""
 
 import errno
 import struct
@@ -27,7 +27,7 @@ from tests.unit.crdtmesh.runtime.durable.schedules.cron_schedules_helpers import
 )
 from tests.unit.crdtmesh.runtime.mesh import MS_NS
 
-TOWN = "Example/Town"
+TOWN = "Europe/Vaduz"
 HOUR_MS = 60 * MINUTE_MS
 
 
@@ -38,37 +38,28 @@ def clear_caches() -> None:
 
 @pytest.fixture
 def install(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[[str, int], None]]:
-    """Returns a function that gives a zone of the system one fixed offset in minutes, as of the next start."""
+    """Returns a function that gives a zone one fixed offset in minutes, as of the next start."""
 
     def write(name: str, offset_minutes: int) -> None:
-        (tmp_path / name).parent.mkdir(exist_ok=True)
-        rules = struct.pack(">6llbb", 0, 0, 0, 0, 1, 4, offset_minutes * 60, 0, 0)
-        (tmp_path / name).write_bytes(b"TZif" + bytes(16) + rules + b"TWN\0")
+        write_zone(tmp_path / "zoneinfo" / name, offset_minutes)
+        monkeypatch.setattr(zone_rules, "_PACKAGE", tmp_path)
         clear_caches()
 
-    monkeypatch.setattr(zoneinfo, "TZPATH", (str(tmp_path),))
     yield write
     clear_caches()
 
 
-@pytest.mark.parametrize(
-    ("file", "text", "hours"),
-    [
-        ("tzdata.zi", "# version 2025b\n", 9),
-        ("tzdata.zi", "# version 2999a\n", 1),
-        ("+VERSION", "2999a\n", 1),
-        ("README", "2999a\n", 9),
-    ],
-)
-def test_newer_source_gives_the_rules_and_a_zone_of_only_one_source_works(install, tmp_path, file, text, hours):
-    (tmp_path / file).write_text(text)
-    install("Asia/Tokyo", 60)
-    install(TOWN, 120)
-    offsets = [
-        zone_rules.load_zone(name).utcoffset(datetime(2026, 1, 1, tzinfo=UTC))
-        for name in ("Asia/Tokyo", TOWN, "Asia/Dubai")
-    ]
-    assert [timedelta(hours=each) for each in (hours, 2, 4)] == offsets
+def write_zone(path: Path, offset_minutes: int) -> None:
+    path.parent.mkdir(parents=True, exist_ok=True)
+    rules = struct.pack(">6llbb", 0, 0, 0, 0, 1, 4, offset_minutes * 60, 0, 0)
+    path.write_bytes(b"TZif" + bytes(16) + rules + b"TWN\0")
+
+
+@pytest.mark.parametrize("name", ["Asia/Tokyo", "Japan", "posix/Asia/Tokyo", "right/Asia/Tokyo"])
+def test_rules_come_from_the_package_whatever_the_system_has(tmp_path, monkeypatch, name):
+    write_zone(tmp_path / name, 60)
+    monkeypatch.setattr(zoneinfo, "TZPATH", (str(tmp_path),))
+    assert timedelta(hours=9) == zone_rules.load_zone(name).utcoffset(datetime(2026, 1, 1, tzinfo=UTC))
 
 
 @pytest.mark.parametrize("name", ["../zoneinfo/UTC", "/UTC", "Asia", "Asia//Tokyo", "tzdata.zi", "a\0b"])
@@ -78,25 +69,29 @@ def test_name_of_no_zone_is_refused(name):
 
 
 @pytest.mark.parametrize(
-    ("expression", "shift_minutes", "is_latched", "later_runs"),
+    ("expression", "shift_minutes", "has_offsets", "later_runs"),
     [
-        *[("0 6 * * *", shift, is_latched, 0) for shift in (-120, -60, -30, 0, 60) for is_latched in (True, False)],
-        ("0 */6 * * *", -60, False, 0),
-        ("0 6,9 * * *", 60, False, 1),
+        *[("0 6 * * *", shift, True, 0) for shift in (-240, -120, -60, -30, 0, 60)],
+        ("0 */6 * * *", -60, True, 0),
+        ("0 6,9 * * *", 60, True, 1),
         ("0 5,6 * * *", -60, True, 0),
-        ("0 6 * * *", -240, True, 0),
         ("0 * * * *", -60, True, 5),
+        ("0 6 * * *", -120, False, 0),  # stored data: progress without offsets
     ],
 )
-def test_occurrence_runs_once_when_the_rules_change(install, expression, shift_minutes, is_latched, later_runs):
+def test_occurrence_runs_once_when_the_rules_change(
+    install, monkeypatch, expression, shift_minutes, has_offsets, later_runs
+):
     install(TOWN, 0)
+    if not has_offsets:
+        monkeypatch.setattr(CronTimes, "offset_s", lambda *_: None)
     node = agreeing()
-    node.runtime.upgrade.is_latched = is_latched
     host = node.connect(reporting(""))
     scheduled(node, CronSchedule(REPORT, "echo", parse_cron(expression, TOWN), by="anna", last_ms=node.wall_ms))
     after(node, DAY_MS - node.wall_ms % DAY_MS + 6 * HOUR_MS)
     assert ticks(host)
     after(node, MINUTE_MS)
+    monkeypatch.undo()
     install(TOWN, shift_minutes)
     restart(node, now_ns=node.now_ns)
     host = node.connect(reporting(""))
