@@ -15,7 +15,7 @@ _SKIPPED: Final = (
     "docs/reference/earlier-releases.md",
     "docs/guides/spawn.md",  # it names the versions of Spawn's SDKs
 )
-_OLD_VERSION: Final = r"(?<![\w.:/@=-])0\.[1-9]\.0(?!\.?\d)"
+_OLD_VERSION: Final = r"(?<![\w.:/@=-])(?:0\.[1-9]|1\.0)\.0(?!\.?\d)"
 _MARK: Final = re.compile("stored data:|previous release:")
 
 

@@ -41,9 +41,9 @@ func newFakeNode(t *testing.T) *fakeNode {
 // startFakeNode starts a node that has no client yet.
 func startFakeNode(t *testing.T, version string) *fakeNode {
 	routes := http.NewServeMux()
-	const status = "/crdtmesh.v1.Cluster/Status"
-	routes.Handle(status, connect.NewUnaryHandlerSimple(status, func(context.Context, *wire.StatusRequest) (*wire.StatusResponse, error) {
-		return &wire.StatusResponse{Version: version}, nil
+	const probe = "/crdtmesh.v1.Actors/Probe"
+	routes.Handle(probe, connect.NewUnaryHandlerSimple(probe, func(context.Context, *wire.ProbeRequest) (*wire.ProbeResponse, error) {
+		return &wire.ProbeResponse{Version: version}, nil
 	}))
 	node := &fakeNode{
 		Server:    httptest.NewUnstartedServer(routes),

@@ -17,7 +17,6 @@ from dataclasses import dataclass
 import aiohttp
 import pytest
 
-from crdtmesh import __version__
 from crdtmesh.edge.contracts.generators.python_classes import generated
 from crdtmesh.edge.contracts.proto_files import read_protos
 from crdtmesh.sdk import (
@@ -509,8 +508,6 @@ async def test_contracts_request_is_retried_and_its_state_restored_from_a_dump(n
         (tmp_path / name).write_text(text)
     (tmp_path / "alarm_actors.py").write_text(ALARMS)
     settings = ("--protos", str(tmp_path / "alarms.proto"), "--system", "lab")
-    if __version__.startswith("1."):  # previous release: it is strict only on request
-        settings += ("--strict-contracts",)
     node = await nodes.start("a", *settings, "--actors", "alarm_actors:system")
     assert await eventually(lambda: hosted([node]))
 

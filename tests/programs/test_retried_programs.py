@@ -6,7 +6,6 @@ Each must pass on the previous release too (`python -m tests.previous --ordinary
 import aiohttp
 import pytest
 
-from crdtmesh import __version__
 from crdtmesh.edge.contracts.generators.python_classes import generated
 from crdtmesh.edge.contracts.proto_files import read_protos
 from crdtmesh.sdk import Client, Context, RetryAfter, System, action
@@ -128,8 +127,6 @@ async def test_browser_retries_an_unusual_request_with_a_renewed_ticket(nodes, t
     for name, text in {**generated(read_protos(contract)), "ordering.py": ACTORS}.items():
         (tmp_path / name).write_text(text)
     settings = ("--protos", str(contract), "--system", "shop", "--origin-allow", ORIGIN)
-    if __version__.startswith("1."):  # previous release: it is strict only on request
-        settings += ("--strict-contracts",)
     node = await nodes.start("a", *settings, "--actors", "ordering:system")
     assert await eventually(lambda: hosted([node]))
 

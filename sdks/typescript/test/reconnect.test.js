@@ -7,7 +7,6 @@ import { connectNodeAdapter } from '@connectrpc/connect-node'
 import { actor, connect, Stateless } from 'crdtmesh'
 import { VERSION } from '../dist/version.js'
 import { ActorHost, Actors } from '../dist/wire/crdtmesh/v1/actors_pb.js'
-import { Cluster } from '../dist/wire/crdtmesh/v1/cluster_pb.js'
 import { Status } from '../dist/wire/spawn/actors/protocol_pb.js'
 
 const SOON = { timeout: 20_000 }
@@ -17,8 +16,7 @@ const ACCEPTED = { registered: { status: { status: Status.OK } } }
 async function fakeNode(t, actors = {}, host = {}) {
   const routes = (router) =>
     router
-      .service(Cluster, { status: () => ({ version: VERSION, majority: {} }) })
-      .service(Actors, { invokeStream: echo, ...actors })
+      .service(Actors, { probe: () => ({ version: VERSION }), invokeStream: echo, ...actors })
       .service(ActorHost, host)
   const server = createServer(connectNodeAdapter({ routes }))
   const sessions = []
