@@ -13,7 +13,6 @@ Source: SWIM (Das, Gupta, Motivala 2002); Lifeguard (arXiv:1707.00788); the rule
 import enum
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
-from types import MappingProxyType
 
 from gossip.admission import Admission
 from gossip.codec import VERSIONS_SIZE
@@ -50,7 +49,7 @@ class Transition:
 
 _A, _S, _D, _L = MemberState.ALIVE, MemberState.SUSPECT, MemberState.DEAD, MemberState.LEFT
 
-TRANSITIONS = MappingProxyType(
+TRANSITIONS = frozendict(
     {
         # Only an alive claim creates an entry for an unknown name.
         (None, Claim.ALIVE): Transition(_A, MemberChange.JOINED, needs_newer=False),

@@ -11,7 +11,6 @@ if the pod and its volume are gone. Like `scaling.decide`, `decide` is level-tri
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
-from types import MappingProxyType
 from typing import NamedTuple
 
 from crdtmesh.controller.names import split_pod_name
@@ -26,7 +25,7 @@ class UpgradePlan(NamedTuple):
         recalled: the pods that run only in order to leave. They are no longer awaited once their nodes have started.
     """
 
-    awaited: Mapping[str, str] = MappingProxyType({})
+    awaited: Mapping[str, str] = frozendict()
     recalled: frozenset[str] = frozenset()
 
     def after_leave(self, pod: str) -> UpgradePlan:

@@ -86,7 +86,7 @@ class Token:
 
 def _pack(values: Sequence[object]) -> str:
     body = json.dumps(values, separators=(",", ":")).encode()
-    return base64.urlsafe_b64encode(hashlib.sha256(body).digest()[:4] + body).decode().rstrip("=")
+    return base64.urlsafe_b64encode(hashlib.sha256(body).digest()[:4] + body, padded=False).decode()
 
 
 def _unpack(text: str) -> list[Any]:
@@ -94,7 +94,7 @@ def _unpack(text: str) -> list[Any]:
     if len(text) > _TOKEN_CHARS_MAX:
         return []
     try:
-        raw = base64.b64decode(text + "=" * (-len(text) % 4), altchars=b"-_", validate=True)
+        raw = base64.b64decode(text.rstrip("="), altchars=b"-_", validate=True, padded=False)
         values = list(json.loads(raw[4:]))
     except ValueError, TypeError, RecursionError:
         return []

@@ -152,12 +152,12 @@ def _signature(body: str, key: bytes) -> bytes:
 
 
 def _encoded(data: bytes) -> str:
-    return base64.urlsafe_b64encode(data).decode().rstrip("=")
+    return base64.urlsafe_b64encode(data, padded=False).decode()
 
 
 def _decoded(text: str) -> bytes:
     """Decodes URL-safe base64. Returns empty bytes if the text is invalid."""
     try:
-        return base64.urlsafe_b64decode(text + "=" * (-len(text) % 4))
+        return base64.urlsafe_b64decode(text)
     except binascii.Error:
         return b""

@@ -14,7 +14,6 @@ from bisect import bisect_left
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from copy import copy
 from itertools import accumulate
-from types import MappingProxyType
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from prometheus_client import CollectorRegistry, ProcessCollector
@@ -93,7 +92,7 @@ class Gauges(NamedTuple):
     lags: Sequence[tuple[int, float]] = ()
     voters: VoterGauges = VoterGauges()
     room_bytes: int | None = None
-    nodes: Mapping[str, int] = MappingProxyType({})
+    nodes: Mapping[str, int] = frozendict()
     work: Work = Work()
     is_application_down: bool = False
     remotes: Sequence[RemoteRow] = ()
@@ -101,7 +100,7 @@ class Gauges(NamedTuple):
     hung_handlers: int = 0
     silent_hosts: int = 0
     vanished_hosts: int = 0
-    standings: Mapping[str, bool] = MappingProxyType({})
+    standings: Mapping[str, bool] = frozendict()
     missing_events: int = 0
 
 

@@ -25,7 +25,6 @@ You can catch the class of either module, whether the error comes from a node or
 
 import json
 from collections.abc import Mapping
-from types import MappingProxyType
 from typing import Any, ClassVar, Final, Literal, Self
 
 from crdtmesh.crdts import errors as crdt_errors
@@ -204,7 +203,7 @@ class Refused(HandlerError):
             raise TypeError(f"Refused: expected a reason such as 'sold_out', got {reason!r:.64}")
         super().__init__(message or reason, outcome="not_applied")
         self.reason = reason
-        self.values: Mapping[str, Any] = MappingProxyType(values)
+        self.values: Mapping[str, Any] = frozendict(values)
         self.refusal = _written(reason, values)
 
     @classmethod
@@ -216,7 +215,7 @@ class Refused(HandlerError):
         error = cls.__new__(cls, message)
         CallError.__init__(error, message, outcome=outcome)
         found = json.loads(refusal)
-        error.reason, error.values, error.refusal = found["reason"], MappingProxyType(found["values"]), refusal
+        error.reason, error.values, error.refusal = found["reason"], frozendict(found["values"]), refusal
         return error
 
     def __reduce__(self) -> tuple[Any, ...]:

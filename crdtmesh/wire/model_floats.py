@@ -33,7 +33,7 @@ def _paired_parts(value: Any, dumped: Any) -> Iterable[tuple[Any, Any]]:
         return zip(value, dumped, strict=False)
     if not isinstance(dumped, dict):
         return []
-    if isinstance(value, dict):
+    if isinstance(value, (dict, frozendict)):
         if value.keys() >= dumped.keys():
             return [(value[key], item) for key, item in dumped.items()]
         return zip(value.values(), dumped.values(), strict=False)  # keys such as dates have become strings

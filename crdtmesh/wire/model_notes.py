@@ -40,7 +40,7 @@ def children_of(value: Any) -> dict[str, Any]:
     kind: Any = type(value)
     if (names := sent_fields(kind)) is not None:
         return {name: getattr(value, name, None) for name in names}
-    if isinstance(value, dict):
+    if isinstance(value, (dict, frozendict)):
         return {str(key): item for key, item in value.items()}
     if isinstance(value, list | tuple | deque):
         return {str(index): item for index, item in enumerate(value)}

@@ -273,7 +273,7 @@ def _parts_of(value: Any) -> Any:  # noqa: PLR0911 - one case for each type
         return {name: getattr(value, name) for name in names}
     if isinstance(value, dt.date | dt.time):
         return value.isoformat()
-    if kind is types.MappingProxyType:  # such as `ctx.headers`
+    if kind is types.MappingProxyType:
         return dict(value)
     if _is_a(value, "uuid", "UUID"):
         return str(value)
@@ -343,7 +343,7 @@ def _with_text_keys(value: Any, depth: int) -> Any:
         return value
     if depth >= JSON_DEPTH_MAX:  # compiled code never raises RecursionError, but overflows the stack
         raise ValueError(f"it contains itself, or has more than {JSON_DEPTH_MAX} levels")
-    if isinstance(value, dict):
+    if isinstance(value, (dict, frozendict)):
         return {_text_key(key): _with_text_keys(item, depth + 1) for key, item in value.items()}
     if isinstance(value, list | tuple):
         return [_with_text_keys(item, depth + 1) for item in value]

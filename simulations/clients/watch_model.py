@@ -122,7 +122,7 @@ class WatchModel:
         return f"{key.key} has an empty change" if is_empty and before is not None else ""
 
 
-_MISSING: Final = object()
+_MISSING: Final = sentinel("_MISSING")
 
 
 def _kept(key: EntryKey, value: PlainValue) -> PlainValue:

@@ -26,7 +26,6 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ProcessPoolExecutor
 from dataclasses import dataclass, replace
-from types import MappingProxyType
 from typing import Any, Final
 
 from gossip.config import LAN, SwimConfig
@@ -42,7 +41,7 @@ SWIM: Final = replace(
     LIFEGUARD, is_local_health_enabled=False, is_dynamic_suspicion_enabled=False, is_buddy_enabled=False
 )
 
-VARIANTS: Final[Mapping[str, SwimConfig]] = MappingProxyType(
+VARIANTS: Final[Mapping[str, SwimConfig]] = frozendict(
     {
         "swim": SWIM,
         "local_health": replace(SWIM, is_local_health_enabled=True),

@@ -67,7 +67,7 @@ def _record_of(files: dict[str, bytes], own_path: str) -> bytes:
     text = io.StringIO()
     rows = csv.writer(text)
     for path, data in files.items():
-        digest = base64.urlsafe_b64encode(hashlib.sha256(data).digest()).rstrip(b"=").decode()
+        digest = base64.urlsafe_b64encode(hashlib.sha256(data).digest(), padded=False).decode()
         rows.writerow((path, f"sha256={digest}", len(data)))
     rows.writerow((own_path, "", ""))
     return text.getvalue().encode()

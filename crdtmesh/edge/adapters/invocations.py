@@ -7,7 +7,6 @@ itself is in `crdtmesh.edge.spawn_api`.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from types import MappingProxyType
 from typing import Final, TypeAlias
 
 from crdtmesh.common.call_metadata import EXPIRES_METADATA
@@ -19,7 +18,7 @@ from crdtmesh.wire.gen.spawn.actors import actor_pb2, protocol_pb2
 RELATIVE_MS_MAX: Final = 10**11
 """A `scheduled_to` below this is a delay, not a timestamp. The value is March 1973, or a delay of three years."""
 
-_NO_METADATA: Final[Mapping[str, str]] = MappingProxyType({})
+_NO_METADATA: Final[Mapping[str, str]] = frozendict()
 
 Payload: TypeAlias = (
     protocol_pb2.InvocationRequest

@@ -185,7 +185,7 @@ def _text(found: str) -> str:
 def bytes_of(value: str) -> bytes:
     """Decodes the value of a `-bin` header. Returns no bytes if it is not base64."""
     try:
-        return base64.b64decode(value + "=" * (-len(value) % 4))
+        return base64.b64decode(value, padded=False)
     except binascii.Error:
         return b""
 

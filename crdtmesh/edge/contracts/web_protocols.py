@@ -178,7 +178,7 @@ def _grpc_status(error: Error | None) -> tuple[tuple[str, str], ...]:
 
 
 def _unpadded(value: bytes) -> str:
-    return base64.b64encode(value).decode().rstrip("=")
+    return base64.b64encode(value, padded=False).decode()
 
 
 def timeout_ms(connect: str, grpc_timeout: str) -> int:

@@ -83,14 +83,14 @@ def _digest(head: EntryKey) -> bytes:
 
 def text_of(fields: list[Any]) -> str:
     """Returns a text that needs no escaping in a URL or a shell."""
-    return base64.urlsafe_b64encode(msgpack.packb(fields)).decode().rstrip("=")
+    return base64.urlsafe_b64encode(msgpack.packb(fields), padded=False).decode()
 
 
 def fields_of(text: str, kinds: tuple[type, ...]) -> Any:
     """Returns the tuple in a text of `text_of`, or None unless it has these types. Surrounding space is ignored."""
     bare = text.strip()
     try:
-        fields = unpacked(base64.b64decode(bare + "=" * (-len(bare) % 4), altchars=b"-_", validate=True))
+        fields = unpacked(base64.b64decode(bare, altchars=b"-_", validate=True, padded=False))
     except ValueError, CodecError:
         return None
     return fields if isinstance(fields, tuple) and tuple(map(type, fields)) == kinds else None

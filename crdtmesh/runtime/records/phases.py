@@ -26,7 +26,6 @@ has had no majority confirmation for `claims.REVALIDATE_NS` has therefore *aged*
 """
 
 import enum
-from types import MappingProxyType
 from typing import Final
 
 
@@ -149,7 +148,7 @@ class TimedTask(enum.IntEnum):
     """Orders the calls that wait for a host, and refuses those that cannot meet their deadline (`backlogs`)."""
 
 
-TRANSITIONS: Final = MappingProxyType(
+TRANSITIONS: Final = frozendict(
     {
         (Phase.COLD, LifecycleEvent.BOUND): Phase.LOADING,
         (Phase.LOADING, LifecycleEvent.LOADED): Phase.ACTIVE,

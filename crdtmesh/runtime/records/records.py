@@ -8,7 +8,6 @@ twice. `phases` describes the phases of calls and activations.
 from collections import OrderedDict, deque
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from types import MappingProxyType
 from typing import Final
 
 from crdtmesh.common.call_metadata import (
@@ -182,7 +181,7 @@ class Turn:
     place_until_ns = 0
     stamp = NO_STAMP
     read_check_ns = 0
-    ballots: Mapping[EntryKey, Ballot] = MappingProxyType({})
+    ballots: Mapping[EntryKey, Ballot] = frozendict()
     outbox_calls: tuple[DurableCall, ...] = ()
     outbox_names = ""
     outbox_outline = b""

@@ -12,7 +12,6 @@ is indexed by hybrid time.
 """
 
 from collections.abc import Mapping
-from types import MappingProxyType
 from typing import Any, Final, NamedTuple
 
 from crdtmesh.crdts.core.operations import Operation
@@ -74,7 +73,7 @@ class OpaqueState(NamedTuple):
 
     type_url: str = ""
     data: bytes = b""
-    tags: Mapping[str, str] = MappingProxyType({})
+    tags: Mapping[str, str] = frozendict()
 
     def followed_by(self, later: OpaqueState) -> OpaqueState:
         """Returns the state after a turn that returned `later`. If `later` has no state, only the tags are replaced."""

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Callable, Iterable, Mapping
-from types import MappingProxyType
 from typing import Any, Final, NamedTuple, TypeVar
 
 from crdtmesh.sdk.errors import DefinitionError
@@ -24,7 +23,7 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 _MARK: Final = "__crdtmesh_applies__"
 
-UNFOLDED: Final = object()
+UNFOLDED: Final = sentinel("UNFOLDED")
 """Placeholder for a turn's event-sourced state (`Journal.folded`) until the turn emits its first event."""
 
 _SCALARS: Final = frozenset({str, int, float, bool, bytes, type(None)})
@@ -93,7 +92,7 @@ class Applier(NamedTuple):
 Appliers = Mapping[str, Applier]
 """The `@applies` methods of an actor, keyed by the present and earlier names of their event classes."""
 
-NO_APPLIERS: Final[Appliers] = MappingProxyType({})
+NO_APPLIERS: Final[Appliers] = frozendict()
 
 
 def appliers_of(actor_class: type) -> Appliers:
@@ -116,7 +115,7 @@ def appliers_of(actor_class: type) -> Appliers:
             if name in found:
                 raise DefinitionError(f"{actor_class.__name__}: two methods apply {name}; keep one of them")
             found[name] = applier
-    return MappingProxyType(found) if found else NO_APPLIERS
+    return frozendict(found) if found else NO_APPLIERS
 
 
 def _event_of(method: Any) -> type:

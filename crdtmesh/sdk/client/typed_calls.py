@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import functools
 from collections.abc import Callable, Coroutine
-from typing import Any, Concatenate, Protocol, TypeVar, Unpack, cast, overload
+from typing import Any, Concatenate, Protocol, TypeForm, TypeVar, Unpack, cast, overload
 
 from crdtmesh.common.durations import Duration
 from crdtmesh.sdk.actors.calls.action_targets import take_call
@@ -82,7 +82,7 @@ class AwaitedSubmit(Protocol):
         action: str,
         argument: Any = None,
         *,
-        returns: type[AnswerT] = ...,
+        returns: TypeForm[AnswerT] = ...,
         **options: Unpack[ClientJobOptions],
     ) -> Coroutine[Any, Any, Job[Awaited, AnswerT]]: ...
 
@@ -110,7 +110,7 @@ class BlockingSubmit(Protocol):
         action: str,
         argument: Any = None,
         *,
-        returns: type[AnswerT] = ...,
+        returns: TypeForm[AnswerT] = ...,
         **options: Unpack[ClientJobOptions],
     ) -> Job[Blocking, AnswerT]: ...
 

@@ -20,7 +20,7 @@ from crdtmesh.wire.gen.crdtmesh.v1 import state_pb2
 
 T = TypeVar("T")
 
-ANYTHING: Final[Any] = object()
+ANYTHING: Final[Any] = sentinel("ANYTHING")
 """An `expected` value that matches any current value, including none."""
 
 

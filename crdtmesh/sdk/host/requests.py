@@ -13,10 +13,10 @@ from collections import deque
 from collections.abc import AsyncGenerator, AsyncIterator, Coroutine
 from typing import Any, Final, cast
 
-WANTED: Final = object()
+WANTED: Final = sentinel("WANTED")
 """A marker that is passed instead of a response when the handler waits for the client's next request."""
 
-_END: Final = object()
+_END: Final = sentinel("_END")
 
 
 class Requests(AsyncIterator[Any]):

@@ -35,7 +35,7 @@ STREAMS_MAX: Final = 1_024
 
 _CLOSE_TIMEOUT_S: Final = 5.0
 
-_END: Final = object()
+_END: Final = sentinel("_END")
 
 Step = Callable[..., Any]
 

@@ -20,7 +20,7 @@ from crdtmesh.sdk.host.job_turns import outcome_of, run_caught
 from crdtmesh.sdk.host.thread_pool import ThreadPool, Worker
 
 _IDLE_S_MAX: Final = 60.0
-_END: Final = object()
+_END: Final = sentinel("_END")
 
 _Outcome: TypeAlias = tuple[Any, Exception | None]
 

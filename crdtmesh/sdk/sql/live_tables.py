@@ -18,7 +18,7 @@ from crdtmesh.sdk.sql.queries import MIXED_ZONES, column_hints, needs_numbers, p
 from crdtmesh.sdk.sql.query_words import Parameters
 from crdtmesh.sdk.sql.tables import Entry, Tables
 
-DELETED: Final = object()
+DELETED: Final = sentinel("DELETED")
 """The value that stands for a deleted entry in `LiveTables.apply`."""
 
 _UNKNOWN_COLUMN: Final = re.compile(r"no such column: ((?:.*\.)?(.+))")

@@ -31,7 +31,7 @@ from crdtmesh.wire import payloads
 from crdtmesh.wire.model_notes import apply_notes
 from crdtmesh.wire.new_fields import has_unknown_fields
 
-_UNSET: Final = object()
+_UNSET: Final = sentinel("_UNSET")
 
 
 class StateUnreadable(ValueError):
@@ -89,7 +89,7 @@ class OpaqueType:
         """
         kind: Any = typing.get_origin(annotation) or annotation
         is_message = isinstance(kind, type) and hasattr(kind, "DESCRIPTOR")
-        if not (kind is dict or is_record(kind)):
+        if not (kind in (dict, frozendict) or is_record(kind)):
             raise DefinitionError(
                 "state: expected a replicated type such as ORSet, a dataclass, a protobuf message class or dict, "
                 f"got {annotation!r:.64}"

@@ -15,6 +15,7 @@ from crdtmesh.sdk.values.conversions import TEXT_FORMATS, json_value
 from crdtmesh.sdk.values.type_hints import (
     bound_field_types,
     class_of,
+    extra_items_of,
     has_fields,
     is_typed_dict,
     members_of,
@@ -26,7 +27,7 @@ from crdtmesh.wire.model_notes import is_model
 _NONE: Final = dataclasses.MISSING
 
 _SEQUENCES: Final = (list, set, frozenset, tuple, deque, Sequence)
-_CONSTANT_FACTORIES: Final = (list, dict, set, frozenset, tuple, str, int, float, bool, decimal.Decimal)
+_CONSTANT_FACTORIES: Final = (list, dict, frozendict, set, frozenset, tuple, str, int, float, bool, decimal.Decimal)
 _GENERATED_TYPES: Final = (str, int, float, uuid.UUID, dt.datetime, dt.date, dt.time)
 
 # Pydantic's types for times, which only constrain the standard ones.
@@ -77,7 +78,7 @@ class _SchemaWriter:
         kind, arguments, outer = class_of(annotation), typing.get_args(annotation), (*outer, annotation)
         if has_fields(kind):
             return self._reference(annotation, _writes_aliases(kind, by_alias))
-        if kind in (dict, Mapping) and arguments:
+        if kind in (dict, frozendict, Mapping) and arguments:
             return {"additionalProperties": self.of(arguments[-1], by_alias, outer)}
         if kind in _SEQUENCES and arguments and arguments[1:] in ((), (...,)):
             return {"items": self.of(arguments[0], by_alias, outer)}
@@ -104,12 +105,15 @@ class _SchemaWriter:
         if getattr(getattr(kind, "__pydantic_decorators__", None), "model_serializers", None):
             return {}
         properties = {field.key: self.of(field.hint, by_alias) for field in fields}
+        schema: dict[str, Any] = {"properties": properties}
+        if (extra := extra_items_of(kind)) is not None:
+            schema["additionalProperties"] = self.of(extra, by_alias)
         if self._requires_only_generated:
-            return {"properties": properties, "required": [field.key for field in fields if _is_generated(field)]}
+            return schema | {"required": [field.key for field in fields if _is_generated(field)]}
         for field in fields:
             if field.is_written and not computes_fields(kind) and (default := _fixed(field, by_alias)) is not _NONE:
                 properties[field.key]["default"] = default
-        return {"properties": properties, "required": [field.key for field in fields if field.is_written]}
+        return schema | {"required": [field.key for field in fields if field.is_written]}
 
 
 def _writes_aliases(kind: Any, by_alias: bool | None) -> bool | None:

@@ -2,9 +2,9 @@
 
 Decides which annotations an action's parameters may have, and which values fit them: `str`, `bool`, `int` (a bool is
 not an int), `float` (takes an int, because JSON does not tell 1 from 1.0), `bytes`, `None`, `list[X]`, `dict[K, X]`,
-`Literal[...]`, a dataclass or TypedDict of these (from a JSON object), a Pydantic model, unions of these, a
-protobuf message class (also from its JSON), the types of `conversions`, and `Any`. Any other annotation is refused when
-the action is declared, so that no annotation goes unchecked.
+`frozendict[K, X]`, `Literal[...]`, a dataclass or TypedDict of these (from a JSON object), a Pydantic model, unions of
+these, a protobuf message class (also from its JSON), the types of `conversions`, and `Any`. Any other annotation is
+refused when the action is declared, so that no annotation goes unchecked.
 """
 
 from __future__ import annotations
@@ -23,12 +23,22 @@ from crdtmesh.sdk.values.mismatch import mismatch as _mismatch
 from crdtmesh.sdk.values.models import constrained, constructor_by_name, model_check
 from crdtmesh.sdk.values.other_fields import record_dropped, split_ignored
 from crdtmesh.sdk.values.type_aliases import resolved_hints, without_aliases
-from crdtmesh.sdk.values.type_hints import bare, init_aliases, is_typed_dict, is_union, members_of, split
+from crdtmesh.sdk.values.type_hints import (
+    bare,
+    extra_items_of,
+    init_aliases,
+    is_typed_dict,
+    is_union,
+    members_of,
+    split,
+)
 from crdtmesh.sdk.values.unions import Member, union_check
 from crdtmesh.wire import payloads
 from crdtmesh.wire.model_notes import is_model
 
 __all__ = ["Check", "Mismatch", "Purpose", "check_for", "is_record", "required_keys", "takes_objects"]
+
+_OBJECT_TYPES: Final = (Any, object, dict, frozendict)
 
 
 class Purpose(enum.Enum):
@@ -113,10 +123,11 @@ def _type_check(annotation: Any, scope: _Scope) -> Check:
         return union_check([_member(item, scope) for item in arguments], annotation, refuses_twins=is_sent)
     if annotation is list or origin is list:
         return _list_of(_check_for(arguments[0] if arguments else Any, scope))
-    if annotation is dict or origin is dict:
+    if (mapping := origin or annotation) in (dict, frozendict):
         key, item = arguments or (str, Any)
         if _is_text(bare(key)):
-            return _dict_of(None if key is str else _check_for(key, scope), _check_for(item, scope))
+            check_dict = _dict_of(None if key is str else _check_for(key, scope), _check_for(item, scope))
+            return check_dict if mapping is dict else lambda value: frozendict(check_dict(value))
     elif isinstance(annotation, type) and (check := _class_check(annotation, scope)) is not None:
         return check
     raise DefinitionError(
@@ -170,7 +181,7 @@ def is_record(annotation: Any) -> bool:
 def takes_objects(annotation: Any) -> bool:
     """Whether a JSON object as a whole fits the annotation."""
     members = members_of([annotation])
-    return any(is_record(each) or (typing.get_origin(each) or each) in (Any, object, dict) for each in members)
+    return any(is_record(each) or (typing.get_origin(each) or each) in _OBJECT_TYPES for each in members)
 
 
 def required_keys(kind: Any) -> list[str]:
@@ -249,7 +260,7 @@ def _list_of(item_check: Check) -> Check:
 
 def _dict_of(key_check: Check | None, item_check: Check) -> Check:
     def check(value: Any) -> dict[str, Any]:
-        if type(value) is not dict:
+        if type(value) not in (dict, frozendict):
             raise _mismatch("an object", value)
         if key_check is not None:
             return {key_check(key): item_check(item) for key, item in value.items()}
@@ -270,22 +281,25 @@ def _hints_of(kind: type, what: str, scope: _Scope) -> dict[str, Any]:
 def _typed_dict_of(kind: type, scope: _Scope) -> Check:
     checks = {name: _field_check(kind, name, hint, scope) for name, hint in _hints_of(kind, "TypedDict", scope).items()}
     required = required_keys(kind)
+    extra = extra_items_of(kind)
+    check_extra = None if extra is None else _field_check(kind, "extra_items", extra, scope)
     ignores_unknown = scope.ignores_unknown
     if ignores_unknown and scope.is_output:
-        return _where_it_fits(checks)
+        return _where_it_fits(checks, check_extra or _anything)
 
     def check(value: Any) -> dict[str, Any]:
         if type(value) is not dict:
             raise _mismatch(f"an object for {kind.__name__}", value)
-        kept, dropped = split_ignored(_known(value, checks) if ignores_unknown else value, checks)
-        _check_field_names(kind, kept, checks, required)
-        read = {name: _field(kind, name, checks[name], item) for name, item in kept.items()}
+        allowed = checks if check_extra is None else dict.fromkeys(value, check_extra) | checks
+        kept, dropped = split_ignored(_known(value, allowed) if ignores_unknown else value, allowed)
+        _check_field_names(kind, kept, allowed, required)
+        read = {name: _field(kind, name, allowed[name], item) for name, item in kept.items()}
         return record_dropped(read, dropped, value)
 
     return check
 
 
-def _where_it_fits(checks: dict[str, Check]) -> Check:
+def _where_it_fits(checks: dict[str, Check], check_extra: Check) -> Check:
     """Returns a check that converts the fields of a TypedDict that fit, and leaves everything else as it is.
 
     Nothing enforces a TypedDict in the handler that returns it, and the call has already taken effect.
@@ -293,7 +307,7 @@ def _where_it_fits(checks: dict[str, Check]) -> Check:
 
     def converted(name: str, item: Any) -> Any:
         try:
-            return checks.get(name, _anything)(item)
+            return checks.get(name, check_extra)(item)
         except Mismatch:
             return item
 

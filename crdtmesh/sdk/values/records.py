@@ -18,14 +18,15 @@ from typing import Any, Final, NamedTuple, TypeAlias
 
 from crdtmesh.sdk.values.mismatch import Mismatch
 from crdtmesh.sdk.values.type_hints import (
-    bound_field_types,
     class_of,
     field_types,
     has_fields,
+    item_types,
     known_keys,
     members_of,
     position_types,
     pydantic_fields,
+    undeclared_keys,
 )
 from crdtmesh.wire.model_notes import SCALARS, is_model, sent_fields
 from crdtmesh.wire.payloads import base64_text
@@ -160,14 +161,14 @@ def _visit(parent: Record, path: Path, types: Sequence[Any], value: Any, written
         record = Record(record_class, value, written, path, (*parent.full_path, *path), stored)
         parent.children.append(record)
         _visit_record(record, next((each for each in types if class_of(each) is record_class), record_class), stored)
-    elif isinstance(value, dict | list | tuple | set | frozenset | deque) and len(value) == len(written):
+    elif isinstance(value, dict | frozendict | list | tuple | set | frozenset | deque) and len(value) == len(written):
         _visit_items(parent, path, types, value, written, stored=stored)
 
 
 def _visit_items(parent: Record, path: Path, types: Sequence[Any], value: Any, written: Any, *, stored: Any) -> None:
-    item_types = members_of(argument for each in types for argument in typing.get_args(each))
+    types_of_items = members_of(argument for each in types for argument in typing.get_args(each))
     tuples = [each for each in map(position_types, types) if len(each) == len(value)]
-    items = value.values() if isinstance(value, dict) else value
+    items = value.values() if isinstance(value, dict | frozendict) else value
     steps = list(written if isinstance(written, dict) else range(len(written)))
     parts = [_written_part(parent, item, written, step) for step, item in zip(steps, items, strict=True)]
     if isinstance(written, dict):
@@ -175,7 +176,7 @@ def _visit_items(parent: Record, path: Path, types: Sequence[Any], value: Any, w
     else:
         sources = _list_sources(parts, stored if parts == written else list(map(parsed_json, stored)))
     for index, item in enumerate(items):
-        declared = members_of(each[index] for each in tuples) + item_types if tuples else item_types
+        declared = members_of(each[index] for each in tuples) + types_of_items if tuples else types_of_items
         _visit(parent, (*path, steps[index]), declared, item, parts[index], stored=sources[index])
 
 
@@ -199,17 +200,16 @@ def parsed_json(part: Any) -> Any:
 
 def _visit_record(record: Record, annotation: Any, stored: dict[str, Any]) -> None:
     kind, value, written = record.kind, record.value, record.fields
-    known = known_keys(kind)
-    for name, item in stored.items():
-        if name not in written and name not in known and not is_read_by_validator(record, stored, name):
-            record.unknown[name] = item
-    for name, hint in bound_field_types(annotation).items():
+    for name in undeclared_keys(kind, stored):
+        if name not in written and not is_read_by_validator(record, stored, name):
+            record.unknown[name] = stored[name]
+    for name, hint in item_types(annotation, written).items():
         key = key_in(written, kind, name)
         if isinstance(written.get(key), dict | list | str):
             child = value.get(name) if isinstance(value, dict) else getattr(value, name, None)
             part = _written_part(record, child, written, key)
             source = stored.get(key_in(stored, kind, name))
-            types = _types_of(kind, name) if annotation is kind else members_of([hint])
+            types = _types_of(kind, name) if annotation is kind and name in field_types(kind) else members_of([hint])
             _visit(record, (name,), types, child, part, stored=source)
 
 
@@ -224,7 +224,7 @@ def _record_class(types: Sequence[Any], value: Any) -> Any:
     # A handler may also put a dict, or an object of another class, where a dataclass or model is declared.
     classes = list(filter(has_fields, map(class_of, types)))
     if isinstance(value, dict):
-        return next((each for each in classes if value.keys() <= known_keys(each)), None)
+        return next((each for each in classes if not undeclared_keys(each, value)), None)
     return next((each for each in classes if known_keys(kind) <= known_keys(each)), kind)
 
 

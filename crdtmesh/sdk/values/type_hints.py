@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import sys
 import types
 import typing
 from collections.abc import Callable, Iterable, Mapping
@@ -18,6 +19,18 @@ _QUALIFIERS: Final = ("Required", "NotRequired", "ReadOnly")
 def is_typed_dict(kind: Any) -> bool:
     """Whether a class is a TypedDict. `typing.is_typeddict` misses those of `typing_extensions`."""
     return isinstance(kind, type) and issubclass(kind, dict) and hasattr(kind, "__required_keys__")
+
+
+@functools.lru_cache(1_024)
+def extra_items_of(kind: Any) -> Any:
+    """Returns the annotation of a TypedDict's further keys, or None if the class allows none."""
+    if not is_typed_dict(kind) or getattr(kind, "__closed__", None):
+        return None
+    extra = getattr(kind, "__extra_items__", typing.NoExtraItems)
+    if extra is typing.NoExtraItems:  # the attribute is not inherited, although the rule is
+        return next(filter(None, (extra_items_of(class_of(base)) for base in types.get_original_bases(kind))), None)
+    hint = typing.get_type_hints(types.SimpleNamespace(__annotations__={"": extra}), vars(sys.modules[kind.__module__]))
+    return None if hint[""] is typing.Never else without_aliases(hint[""])
 
 
 def has_fields(kind: Any) -> bool:
@@ -88,6 +101,13 @@ def bound_field_types(annotation: Any) -> Mapping[str, Any]:
     return {name: with_arguments(hint, arguments) for name, hint in field_types(kind).items()}
 
 
+def item_types(annotation: Any, keys: Iterable[str]) -> Mapping[str, Any]:
+    """Like `bound_field_types`, but also has those of `keys` that a TypedDict allows by its `extra_items`."""
+    extra = extra_items_of(class_of(annotation))
+    declared = bound_field_types(annotation)
+    return declared if extra is None else {**dict.fromkeys(keys, extra), **declared}
+
+
 def pydantic_fields(kind: Any) -> Mapping[str, Any]:
     """Returns the `FieldInfo` of each field of a Pydantic model or Pydantic dataclass; nothing for another class."""
     fields: Mapping[str, Any] = kind.model_fields if is_model(kind) else getattr(kind, "__pydantic_fields__", {})
@@ -122,6 +142,12 @@ def known_keys(kind: Any) -> frozenset[str]:
     return frozenset(key for key in keys if isinstance(key, str))
 
 
+def undeclared_keys(kind: Any, keys: Iterable[str]) -> list[str]:
+    """Returns the keys that a dataclass, TypedDict or Pydantic model has no place for."""
+    known = known_keys(kind)
+    return [] if extra_items_of(kind) is not None else [key for key in keys if key not in known]
+
+
 def position_types(annotation: Any) -> tuple[Any, ...]:
     """Returns the annotation of each position of a NamedTuple, and nothing for another type."""
     kind: Any = typing.get_origin(annotation) or annotation
@@ -142,7 +168,7 @@ def _parts_of(annotation: Any) -> list[Any]:
     parts = list(typing.get_args(annotation))
     kind: Any = typing.get_origin(annotation) or annotation
     if has_fields(kind):
-        parts += field_types(kind).values()
+        parts += [*field_types(kind).values(), *filter(None, [extra_items_of(kind)])]
     return [*parts, *position_types(annotation)]
 
 

@@ -19,9 +19,9 @@ from crdtmesh.sdk.values.type_hints import (
     field_types,
     has_fields,
     is_typed_dict,
-    known_keys,
     members_of,
     pydantic_fields,
+    undeclared_keys,
 )
 from crdtmesh.wire.model_notes import is_model, sent_fields
 
@@ -113,7 +113,7 @@ def _closest_first(members: Sequence[Member], value: dict[str, Any]) -> list[Mem
 
 def _distance(kind: Any, value: dict[str, Any]) -> tuple[int, bool]:
     """Returns how many of an object's keys a record class lacks, and whether it would have to add defaults."""
-    unknown = len(value.keys() - known_keys(kind))
+    unknown = len(undeclared_keys(kind, value))
     return unknown, _is_class(kind) and len(value) - unknown < len(field_types(kind))
 
 

@@ -11,7 +11,6 @@ from array import array
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from functools import partial
 from heapq import merge
-from types import MappingProxyType
 from typing import Any, Final
 
 from crdtmesh.crdts.core.dots import Dot, ReplicaTable
@@ -39,7 +38,7 @@ from crdtmesh.replication.state.entries.rows import (
 )
 from crdtmesh.replication.state.shards.sorted_keys import SortedKeys
 
-_NOTHING: Final[Mapping[bytes, int]] = MappingProxyType({})
+_NOTHING: Final[Mapping[bytes, int]] = frozendict()
 
 # Larger entries stay decoded, because they are mostly payload, and encoding a batch of them would stall the loop.
 REPACKED_BYTES_MAX: Final = 4_096

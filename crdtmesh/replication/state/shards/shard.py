@@ -32,7 +32,6 @@ invariants together.
 from bisect import bisect_right
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import chain
-from types import MappingProxyType
 from typing import Any, Final
 
 from crdtmesh.crdts.core.base import WHOLE, Delta, Predecessors, Touched
@@ -73,7 +72,7 @@ Change = tuple[Entry, Touched]
 Ready = tuple[Any, Touched]
 
 NO_ROWS: Final = NamedRows()
-NOTHING_READY: Final[Mapping[EntryName, Ready]] = MappingProxyType({})
+NOTHING_READY: Final[Mapping[EntryName, Ready]] = frozendict()
 
 
 class Shard:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import functools
 import json
 from collections.abc import Mapping
-from typing import Any, NamedTuple, cast
+from typing import Any, NamedTuple, TypeForm, cast
 
 from crdtmesh.common.call_metadata import EXISTING_METADATA, EXPIRES_METADATA, STATE_VALUE, STORE_METADATA
 from crdtmesh.common.durations import Duration, expires_ms
@@ -82,7 +82,9 @@ class IfStored(NamedTuple):
     kind: Any
 
 
-def answer_as(type_url: str, payload: bytes, kind: type[AnswerT], action: str, *, may_repeat: bool = False) -> AnswerT:
+def answer_as(
+    type_url: str, payload: bytes, kind: TypeForm[AnswerT], action: str, *, may_repeat: bool = False
+) -> AnswerT:
     """Decodes the result of a call, and converts it to `kind` unless that is `Any`.
 
     `may_repeat` is for calls with an operation id (idempotency key), whose empty reply is None regardless of `kind`.

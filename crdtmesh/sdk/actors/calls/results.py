@@ -29,6 +29,6 @@ def with_lists(value: Any) -> Any:
             value = sorted(value)
         except TypeError:  # the elements have different types
             value = sorted(value, key=repr)
-    if isinstance(value, dict):
+    if isinstance(value, dict | frozendict):
         return {key: with_lists(item) for key, item in value.items()}
     return [with_lists(item) for item in value] if isinstance(value, list | tuple) else value

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from datetime import UTC, datetime
-from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, Final, Generic, Protocol, TypeVar
 
 from crdtmesh.common.call_metadata import (
@@ -41,7 +40,7 @@ T = TypeVar("T")
 
 __all__ = ["ActorRef", "AnswerT", "Context", "StateT"]
 
-_NO_METADATA: Final[Mapping[str, str]] = MappingProxyType({})
+_NO_METADATA: Final[Mapping[str, str]] = frozendict()
 
 
 _NOBODY: Final = ActorRef("", "")

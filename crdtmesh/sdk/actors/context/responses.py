@@ -5,7 +5,6 @@ from __future__ import annotations
 import base64
 import json
 from collections.abc import Mapping
-from types import MappingProxyType
 from typing import Any, Final
 
 from crdtmesh.sdk.actors.calls.results import encode_result
@@ -71,8 +70,8 @@ def read_headers(text: str) -> Mapping[str, str]:
     try:
         found = json.loads(text)
     except RecursionError, ValueError:
-        return MappingProxyType({})
-    return MappingProxyType(found if isinstance(found, dict) else {})
+        return frozendict()
+    return frozendict(found if isinstance(found, dict) else {})
 
 
 def put(item: pb.StreamItem, answer: Any, response: Response | None) -> None:

@@ -22,7 +22,7 @@ from crdtmesh.sdk.actors.system import ActionSpec, System
 from crdtmesh.sdk.values.checks import required_keys
 from crdtmesh.sdk.values.conversions import TEXT_FORMATS, json_value
 from crdtmesh.sdk.values.type_aliases import resolved_hints
-from crdtmesh.sdk.values.type_hints import is_typed_dict
+from crdtmesh.sdk.values.type_hints import extra_items_of, is_typed_dict
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 from crdtmesh.wire.model_notes import is_model
 
@@ -152,7 +152,7 @@ class Definitions:
                 items = {"prefixItems": [self.of(each) for each in arguments]}
                 return {"type": "array", **items, "minItems": count, "maxItems": count}
             return {"type": "array", "items": self.of(arguments[0]) if arguments else {}}
-        if hint is dict or origin is dict:
+        if (origin or hint) in (dict, frozendict):
             return {"type": "object", "additionalProperties": self.of(arguments[1]) if arguments else {}}
         if isinstance(hint, typing.NewType):
             return self.of(hint.__supertype__)
@@ -190,6 +190,8 @@ class Definitions:
             required = [field.name for field in fields if _is_required(field)]
         properties = {field: self.of(hint) for field, hint in hints.items()}
         self.found[name] = {"type": "object", "properties": properties, "required": required}
+        if (extra := extra_items_of(kind)) is not None:
+            self.found[name]["additionalProperties"] = self.of(extra)
 
     def _add_model(self, kind: Any) -> None:
         """Adds the schema that Pydantic generates for a model, and the schemas of its nested classes that are new."""

@@ -52,7 +52,10 @@ def _module(system: System, taken: frozenset[str]) -> str:
 def _declaration(name: str, schema: Mapping[str, Any]) -> str:
     if "properties" not in schema:  # an enum or a root model of Pydantic
         return f"export type {name} = {_type(schema)};"
-    return "\n".join([f"export interface {name} {{", *(f"  {line};" for line in _members(schema)), "}"])
+    members = list(_members(schema))
+    if schema.get("additionalProperties", False) is not False:  # an index signature must also fit the named members
+        members.append("[key: string]: unknown")
+    return "\n".join([f"export interface {name} {{", *(f"  {line};" for line in members), "}"])
 
 
 def _actor(spec: ActorSpec, found: Definitions) -> Iterator[str]:

@@ -17,7 +17,7 @@ from crdtmesh.wire import payloads
 from crdtmesh.wire.gen.spawn.actors import actor_pb2
 from crdtmesh.wire.new_fields import has_unknown_fields
 
-_UNSET: Final = object()
+_UNSET: Final = sentinel("_UNSET")
 _NO_ARGUMENT: Final[tuple[str, bytes]] = "", b""
 
 
