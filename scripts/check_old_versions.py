@@ -14,6 +14,7 @@ _SKIPPED: Final = (
     *("*/gen/*", "*/vendor/*", "sdks/*/wire/*", "*.json", "*.in", "*.sum", "*.mod", "*lock.yaml"),
     "docs/reference/earlier-releases.md",
     "docs/guides/spawn.md",  # it names the versions of Spawn's SDKs
+    "docs/measurements.md",  # and this those of the peers
 )
 _OLD_VERSION: Final = r"(?<![\w.:/@=-])(?:0\.[1-9]|1\.0)\.0(?!\.?\d)"
 _MARK: Final = re.compile("stored data:|previous release:")
