@@ -4,16 +4,13 @@ from __future__ import annotations
 
 import re
 import sqlite3
-from contextlib import suppress
-from datetime import UTC, datetime
-from decimal import Decimal
 from typing import Any, Final
+
+from crdtmesh.common.formatted_text import decimal_key, time_key
 
 TIME_COLLATION: Final = "COLLATE crdtmesh_time"
 DECIMAL_COLLATION: Final = "COLLATE crdtmesh_decimal"
 
-# The formats of protobuf and of SQLite's date functions: day, minute, second, fraction and offset.
-_TIME: Final = re.compile(r"(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d)(:\d\d)?(\.\d+)? ?(?:Z|([+-]\d\d(?::?\d\d)?))?)?")
 _OUTSIDE_UTC: Final = re.compile(r":[\d.]+ ?[+-][0:]*[1-9]")
 _WITHOUT_ZONE: Final = re.compile(r"\d{4}[-\d]*(?:[T ][\d:.]*)?|\d\d:[\d:.]+")
 
@@ -38,7 +35,7 @@ def _mixes_zones(local: str, other: str) -> bool:
 def add_value_collations(database: sqlite3.Connection, zones: ZoneCheck | None = None) -> None:
     """Defines TIME_COLLATION and DECIMAL_COLLATION for a connection."""
     database.create_collation("crdtmesh_time", zones or _compare_times)
-    database.create_collation("crdtmesh_decimal", lambda a, b: compare(_decimal_key(a), _decimal_key(b)))
+    database.create_collation("crdtmesh_decimal", lambda a, b: compare(decimal_key(a), decimal_key(b)))
 
 
 def compare(a: Any, b: Any) -> int:
@@ -50,25 +47,4 @@ def _compare_times(a: str, b: str) -> int:
     """Compares timestamps by value. As plain text, `05.5Z` would sort before `05Z`, and `T` after SQLite's space."""
     if len(a) == len(b) and a[10:11] == b[10:11] and a[-1:] == b[-1:] == "Z":  # two stored values, when sorting
         return compare(a, b)
-    return compare(_time_key(a), _time_key(b))
-
-
-def _time_key(text: str) -> str:
-    """Returns a timestamp in UTC, in a format that sorts as text. Other text, such as `2027`, is left as it is."""
-    match = _TIME.fullmatch(f"2000-01-02T{text}" if text[2:3] == ":" else text)  # a time of day has no date
-    if match is None:
-        return text
-    day, minute, second, fraction, offset = match.groups("")
-    key = f"{day}T{minute or '00:00'}{second or ':00'}"
-    if offset:
-        with suppress(ValueError, OverflowError):
-            key = datetime.fromisoformat(key + offset).astimezone(UTC).replace(tzinfo=None).isoformat()
-    return key + fraction.rstrip("0.")
-
-
-def _decimal_key(text: str) -> tuple[bool, Decimal | str]:
-    """Returns a sort key for a decimal. Any other text sorts after all decimals."""
-    with suppress(ArithmeticError):
-        if not (number := Decimal(text)).is_nan():
-            return False, number
-    return True, text
+    return compare(time_key(a), time_key(b))

@@ -110,6 +110,11 @@ _UPDATES: Final = {
     **_optional(
         updates={**_list(_object(key=_TEXT, type=_TEXT, operations=_list(_OPERATION))), "maxItems": 1000},
         write=_UPDATE["properties"]["write"],
+        formats={
+            "type": "object",
+            "additionalProperties": {"enum": ["decimal", "time", "text"]},
+            "description": "the formats of the fields of the table in `parent`, by which all readers compare them",
+        },
     ),
     "required": ["updates"],
 }

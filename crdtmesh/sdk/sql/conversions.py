@@ -10,6 +10,7 @@ from collections.abc import Callable, Mapping, Sequence
 from decimal import Decimal
 from typing import Any, Final
 
+from crdtmesh.common.formatted_text import is_decimal
 from crdtmesh.common.state_formats import Shape
 
 _FRACTION: Final = re.compile(r"\.\d+")
@@ -36,13 +37,9 @@ def as_number(rounded: list[str], text: str) -> float | str:
 
     The result is a float even if it is whole, because SQLite would otherwise truncate `price / 3` for a price of 10.00.
     """
-    try:
-        exact, number = Decimal(text), float(text)
-    except ArithmeticError, ValueError:
+    if not (is_decimal(text) and math.isfinite(number := float(text))):
         return text
-    if not math.isfinite(number):
-        return text
-    if Decimal(repr(number)) != exact:
+    if Decimal(repr(number)) != Decimal(text):
         rounded.append(text)
     return number
 

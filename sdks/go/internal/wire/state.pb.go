@@ -136,7 +136,7 @@ func (x StateChange_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use StateChange_Kind.Descriptor instead.
 func (StateChange_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{22, 0}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{23, 0}
 }
 
 // All three fields identify an entry, because the same key may exist with two types.
@@ -851,7 +851,9 @@ type UpdateManyRequest struct {
 	Level        Level         `protobuf:"varint,3,opt,name=level,proto3,enum=crdtmesh.v1.Level" json:"level,omitempty"`
 	LevelOptions *LevelOptions `protobuf:"bytes,4,opt,name=level_options,json=levelOptions,proto3" json:"level_options,omitempty"`
 	// As in GetStateRequest.
-	WithoutToken  bool `protobuf:"varint,5,opt,name=without_token,json=withoutToken,proto3" json:"without_token,omitempty"`
+	WithoutToken bool `protobuf:"varint,5,opt,name=without_token,json=withoutToken,proto3" json:"without_token,omitempty"`
+	// Stored unless all updates are refused. A request without updates only declares.
+	Formats       *TableFormats `protobuf:"bytes,6,opt,name=formats,proto3" json:"formats,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -921,6 +923,78 @@ func (x *UpdateManyRequest) GetWithoutToken() bool {
 	return false
 }
 
+func (x *UpdateManyRequest) GetFormats() *TableFormats {
+	if x != nil {
+		return x.Formats
+	}
+	return nil
+}
+
+// What a writer knows about the fields of a table. The cluster stores it, so that all readers compare decimals and
+// times by value. Its keywords are added to the stored ones, at any depth.
+type TableFormats struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Table string                 `protobuf:"bytes,1,opt,name=table,proto3" json:"table,omitempty"`
+	// By stored name, a JSON Schema without references, such as {"format": "decimal"}. `format` is decimal, date-time,
+	// time, or text, which cancels an earlier one. `default` is the value of a row that lacks the field.
+	Fields map[string]string `protobuf:"bytes,2,rep,name=fields,proto3" json:"fields,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The schemas have the whole type of each field. They then replace the stored ones if the table has no rows.
+	IsComplete    bool `protobuf:"varint,3,opt,name=is_complete,json=isComplete,proto3" json:"is_complete,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TableFormats) Reset() {
+	*x = TableFormats{}
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TableFormats) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TableFormats) ProtoMessage() {}
+
+func (x *TableFormats) ProtoReflect() protoreflect.Message {
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TableFormats.ProtoReflect.Descriptor instead.
+func (*TableFormats) Descriptor() ([]byte, []int) {
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *TableFormats) GetTable() string {
+	if x != nil {
+		return x.Table
+	}
+	return ""
+}
+
+func (x *TableFormats) GetFields() map[string]string {
+	if x != nil {
+		return x.Fields
+	}
+	return nil
+}
+
+func (x *TableFormats) GetIsComplete() bool {
+	if x != nil {
+		return x.IsComplete
+	}
+	return false
+}
+
 type KeyUpdate struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The key of a table's row is the table's name, the character U+001F, and the row's key as text.
@@ -933,7 +1007,7 @@ type KeyUpdate struct {
 
 func (x *KeyUpdate) Reset() {
 	*x = KeyUpdate{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[10]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -945,7 +1019,7 @@ func (x *KeyUpdate) String() string {
 func (*KeyUpdate) ProtoMessage() {}
 
 func (x *KeyUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[10]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -958,7 +1032,7 @@ func (x *KeyUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyUpdate.ProtoReflect.Descriptor instead.
 func (*KeyUpdate) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{10}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *KeyUpdate) GetKey() string {
@@ -994,7 +1068,7 @@ type UpdateManyResponse struct {
 
 func (x *UpdateManyResponse) Reset() {
 	*x = UpdateManyResponse{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[11]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1006,7 +1080,7 @@ func (x *UpdateManyResponse) String() string {
 func (*UpdateManyResponse) ProtoMessage() {}
 
 func (x *UpdateManyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[11]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1019,7 +1093,7 @@ func (x *UpdateManyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateManyResponse.ProtoReflect.Descriptor instead.
 func (*UpdateManyResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{11}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *UpdateManyResponse) GetResults() []*UpdateResult {
@@ -1052,7 +1126,7 @@ type UpdateResult struct {
 
 func (x *UpdateResult) Reset() {
 	*x = UpdateResult{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[12]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1064,7 +1138,7 @@ func (x *UpdateResult) String() string {
 func (*UpdateResult) ProtoMessage() {}
 
 func (x *UpdateResult) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[12]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1077,7 +1151,7 @@ func (x *UpdateResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateResult.ProtoReflect.Descriptor instead.
 func (*UpdateResult) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{12}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *UpdateResult) GetChanged() bool {
@@ -1129,7 +1203,7 @@ type DeleteStateRequest struct {
 
 func (x *DeleteStateRequest) Reset() {
 	*x = DeleteStateRequest{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[13]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1141,7 +1215,7 @@ func (x *DeleteStateRequest) String() string {
 func (*DeleteStateRequest) ProtoMessage() {}
 
 func (x *DeleteStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[13]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1154,7 +1228,7 @@ func (x *DeleteStateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteStateRequest.ProtoReflect.Descriptor instead.
 func (*DeleteStateRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{13}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *DeleteStateRequest) GetKey() *StateKey {
@@ -1197,7 +1271,7 @@ type DeleteStateResponse struct {
 
 func (x *DeleteStateResponse) Reset() {
 	*x = DeleteStateResponse{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[14]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1209,7 +1283,7 @@ func (x *DeleteStateResponse) String() string {
 func (*DeleteStateResponse) ProtoMessage() {}
 
 func (x *DeleteStateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[14]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1222,7 +1296,7 @@ func (x *DeleteStateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteStateResponse.ProtoReflect.Descriptor instead.
 func (*DeleteStateResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{14}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *DeleteStateResponse) GetFound() bool {
@@ -1262,7 +1336,7 @@ type CompareAndSetRequest struct {
 
 func (x *CompareAndSetRequest) Reset() {
 	*x = CompareAndSetRequest{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[15]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1274,7 +1348,7 @@ func (x *CompareAndSetRequest) String() string {
 func (*CompareAndSetRequest) ProtoMessage() {}
 
 func (x *CompareAndSetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[15]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1287,7 +1361,7 @@ func (x *CompareAndSetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompareAndSetRequest.ProtoReflect.Descriptor instead.
 func (*CompareAndSetRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{15}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *CompareAndSetRequest) GetKey() *StateKey {
@@ -1346,7 +1420,7 @@ type SwapRequest struct {
 
 func (x *SwapRequest) Reset() {
 	*x = SwapRequest{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[16]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1358,7 +1432,7 @@ func (x *SwapRequest) String() string {
 func (*SwapRequest) ProtoMessage() {}
 
 func (x *SwapRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[16]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1371,7 +1445,7 @@ func (x *SwapRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwapRequest.ProtoReflect.Descriptor instead.
 func (*SwapRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{16}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *SwapRequest) GetKey() *StateKey {
@@ -1427,7 +1501,7 @@ type SwapResponse struct {
 
 func (x *SwapResponse) Reset() {
 	*x = SwapResponse{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[17]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1439,7 +1513,7 @@ func (x *SwapResponse) String() string {
 func (*SwapResponse) ProtoMessage() {}
 
 func (x *SwapResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[17]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1452,7 +1526,7 @@ func (x *SwapResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwapResponse.ProtoReflect.Descriptor instead.
 func (*SwapResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{17}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *SwapResponse) GetApplied() bool {
@@ -1509,7 +1583,7 @@ type AwaitLockRequest struct {
 
 func (x *AwaitLockRequest) Reset() {
 	*x = AwaitLockRequest{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[18]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1521,7 +1595,7 @@ func (x *AwaitLockRequest) String() string {
 func (*AwaitLockRequest) ProtoMessage() {}
 
 func (x *AwaitLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[18]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1534,7 +1608,7 @@ func (x *AwaitLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitLockRequest.ProtoReflect.Descriptor instead.
 func (*AwaitLockRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{18}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *AwaitLockRequest) GetSystem() string {
@@ -1591,7 +1665,7 @@ type AwaitLockResponse struct {
 
 func (x *AwaitLockResponse) Reset() {
 	*x = AwaitLockResponse{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[19]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1603,7 +1677,7 @@ func (x *AwaitLockResponse) String() string {
 func (*AwaitLockResponse) ProtoMessage() {}
 
 func (x *AwaitLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[19]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1616,7 +1690,7 @@ func (x *AwaitLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitLockResponse.ProtoReflect.Descriptor instead.
 func (*AwaitLockResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{19}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *AwaitLockResponse) GetAttempt() *SwapResponse {
@@ -1659,7 +1733,7 @@ type WatchStateRequest struct {
 
 func (x *WatchStateRequest) Reset() {
 	*x = WatchStateRequest{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[20]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1671,7 +1745,7 @@ func (x *WatchStateRequest) String() string {
 func (*WatchStateRequest) ProtoMessage() {}
 
 func (x *WatchStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[20]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1684,7 +1758,7 @@ func (x *WatchStateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchStateRequest.ProtoReflect.Descriptor instead.
 func (*WatchStateRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{20}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *WatchStateRequest) GetSystem() string {
@@ -1787,7 +1861,7 @@ type WatchStateResponse struct {
 
 func (x *WatchStateResponse) Reset() {
 	*x = WatchStateResponse{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[21]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1799,7 +1873,7 @@ func (x *WatchStateResponse) String() string {
 func (*WatchStateResponse) ProtoMessage() {}
 
 func (x *WatchStateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[21]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1812,7 +1886,7 @@ func (x *WatchStateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchStateResponse.ProtoReflect.Descriptor instead.
 func (*WatchStateResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{21}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *WatchStateResponse) GetSnapshotBegins() SnapshotReason {
@@ -1872,7 +1946,7 @@ type StateChange struct {
 
 func (x *StateChange) Reset() {
 	*x = StateChange{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[22]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1884,7 +1958,7 @@ func (x *StateChange) String() string {
 func (*StateChange) ProtoMessage() {}
 
 func (x *StateChange) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[22]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1897,7 +1971,7 @@ func (x *StateChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateChange.ProtoReflect.Descriptor instead.
 func (*StateChange) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{22}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *StateChange) GetKind() StateChange_Kind {
@@ -1966,7 +2040,7 @@ type SetDifference struct {
 
 func (x *SetDifference) Reset() {
 	*x = SetDifference{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[23]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1978,7 +2052,7 @@ func (x *SetDifference) String() string {
 func (*SetDifference) ProtoMessage() {}
 
 func (x *SetDifference) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[23]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1991,7 +2065,7 @@ func (x *SetDifference) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDifference.ProtoReflect.Descriptor instead.
 func (*SetDifference) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{23}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *SetDifference) GetAdded() []*Data {
@@ -2017,7 +2091,7 @@ type MapDifference struct {
 
 func (x *MapDifference) Reset() {
 	*x = MapDifference{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[24]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2029,7 +2103,7 @@ func (x *MapDifference) String() string {
 func (*MapDifference) ProtoMessage() {}
 
 func (x *MapDifference) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[24]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2042,7 +2116,7 @@ func (x *MapDifference) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MapDifference.ProtoReflect.Descriptor instead.
 func (*MapDifference) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{24}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *MapDifference) GetKeys() []*KeyDifference {
@@ -2065,7 +2139,7 @@ type KeyDifference struct {
 
 func (x *KeyDifference) Reset() {
 	*x = KeyDifference{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[25]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2077,7 +2151,7 @@ func (x *KeyDifference) String() string {
 func (*KeyDifference) ProtoMessage() {}
 
 func (x *KeyDifference) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[25]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2090,7 +2164,7 @@ func (x *KeyDifference) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyDifference.ProtoReflect.Descriptor instead.
 func (*KeyDifference) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{25}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *KeyDifference) GetKey() string {
@@ -2124,7 +2198,7 @@ type FlushWatchRequest struct {
 
 func (x *FlushWatchRequest) Reset() {
 	*x = FlushWatchRequest{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[26]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2136,7 +2210,7 @@ func (x *FlushWatchRequest) String() string {
 func (*FlushWatchRequest) ProtoMessage() {}
 
 func (x *FlushWatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[26]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2149,7 +2223,7 @@ func (x *FlushWatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FlushWatchRequest.ProtoReflect.Descriptor instead.
 func (*FlushWatchRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{26}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *FlushWatchRequest) GetResumeToken() string {
@@ -2171,7 +2245,7 @@ type FlushWatchResponse struct {
 
 func (x *FlushWatchResponse) Reset() {
 	*x = FlushWatchResponse{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[27]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2183,7 +2257,7 @@ func (x *FlushWatchResponse) String() string {
 func (*FlushWatchResponse) ProtoMessage() {}
 
 func (x *FlushWatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[27]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2196,7 +2270,7 @@ func (x *FlushWatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FlushWatchResponse.ProtoReflect.Descriptor instead.
 func (*FlushWatchResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{27}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *FlushWatchResponse) GetFound() bool {
@@ -2274,13 +2348,22 @@ const file_crdtmesh_v1_state_proto_rawDesc = "" +
 	"\achanged\x18\x01 \x01(\bR\achanged\x12(\n" +
 	"\x05value\x18\x02 \x01(\v2\x12.crdtmesh.v1.ValueR\x05value\x125\n" +
 	"\fother_values\x18\x03 \x03(\v2\x12.crdtmesh.v1.ValueR\votherValues\x12\x14\n" +
-	"\x05token\x18\x04 \x01(\tR\x05token\"\xec\x01\n" +
+	"\x05token\x18\x04 \x01(\tR\x05token\"\xa1\x02\n" +
 	"\x11UpdateManyRequest\x12\x16\n" +
 	"\x06system\x18\x01 \x01(\tR\x06system\x120\n" +
 	"\aupdates\x18\x02 \x03(\v2\x16.crdtmesh.v1.KeyUpdateR\aupdates\x12(\n" +
 	"\x05level\x18\x03 \x01(\x0e2\x12.crdtmesh.v1.LevelR\x05level\x12>\n" +
 	"\rlevel_options\x18\x04 \x01(\v2\x19.crdtmesh.v1.LevelOptionsR\flevelOptions\x12#\n" +
-	"\rwithout_token\x18\x05 \x01(\bR\fwithoutToken\"g\n" +
+	"\rwithout_token\x18\x05 \x01(\bR\fwithoutToken\x123\n" +
+	"\aformats\x18\x06 \x01(\v2\x19.crdtmesh.v1.TableFormatsR\aformats\"\xbf\x01\n" +
+	"\fTableFormats\x12\x14\n" +
+	"\x05table\x18\x01 \x01(\tR\x05table\x12=\n" +
+	"\x06fields\x18\x02 \x03(\v2%.crdtmesh.v1.TableFormats.FieldsEntryR\x06fields\x12\x1f\n" +
+	"\vis_complete\x18\x03 \x01(\bR\n" +
+	"isComplete\x1a9\n" +
+	"\vFieldsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"g\n" +
 	"\tKeyUpdate\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x12\n" +
 	"\x04type\x18\x02 \x01(\tR\x04type\x124\n" +
@@ -2414,7 +2497,7 @@ func file_crdtmesh_v1_state_proto_rawDescGZIP() []byte {
 }
 
 var file_crdtmesh_v1_state_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_crdtmesh_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_crdtmesh_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
 var file_crdtmesh_v1_state_proto_goTypes = []any{
 	(SnapshotReason)(0),          // 0: crdtmesh.v1.SnapshotReason
 	(StateChange_Kind)(0),        // 1: crdtmesh.v1.StateChange.Kind
@@ -2428,109 +2511,113 @@ var file_crdtmesh_v1_state_proto_goTypes = []any{
 	(*UpdateStateRequest)(nil),   // 9: crdtmesh.v1.UpdateStateRequest
 	(*UpdateStateResponse)(nil),  // 10: crdtmesh.v1.UpdateStateResponse
 	(*UpdateManyRequest)(nil),    // 11: crdtmesh.v1.UpdateManyRequest
-	(*KeyUpdate)(nil),            // 12: crdtmesh.v1.KeyUpdate
-	(*UpdateManyResponse)(nil),   // 13: crdtmesh.v1.UpdateManyResponse
-	(*UpdateResult)(nil),         // 14: crdtmesh.v1.UpdateResult
-	(*DeleteStateRequest)(nil),   // 15: crdtmesh.v1.DeleteStateRequest
-	(*DeleteStateResponse)(nil),  // 16: crdtmesh.v1.DeleteStateResponse
-	(*CompareAndSetRequest)(nil), // 17: crdtmesh.v1.CompareAndSetRequest
-	(*SwapRequest)(nil),          // 18: crdtmesh.v1.SwapRequest
-	(*SwapResponse)(nil),         // 19: crdtmesh.v1.SwapResponse
-	(*AwaitLockRequest)(nil),     // 20: crdtmesh.v1.AwaitLockRequest
-	(*AwaitLockResponse)(nil),    // 21: crdtmesh.v1.AwaitLockResponse
-	(*WatchStateRequest)(nil),    // 22: crdtmesh.v1.WatchStateRequest
-	(*WatchStateResponse)(nil),   // 23: crdtmesh.v1.WatchStateResponse
-	(*StateChange)(nil),          // 24: crdtmesh.v1.StateChange
-	(*SetDifference)(nil),        // 25: crdtmesh.v1.SetDifference
-	(*MapDifference)(nil),        // 26: crdtmesh.v1.MapDifference
-	(*KeyDifference)(nil),        // 27: crdtmesh.v1.KeyDifference
-	(*FlushWatchRequest)(nil),    // 28: crdtmesh.v1.FlushWatchRequest
-	(*FlushWatchResponse)(nil),   // 29: crdtmesh.v1.FlushWatchResponse
-	(Level)(0),                   // 30: crdtmesh.v1.Level
-	(*LevelOptions)(nil),         // 31: crdtmesh.v1.LevelOptions
-	(*Data)(nil),                 // 32: crdtmesh.v1.Data
-	(*Value)(nil),                // 33: crdtmesh.v1.Value
-	(*Mutations)(nil),            // 34: crdtmesh.v1.Mutations
-	(ErrorCode)(0),               // 35: crdtmesh.v1.ErrorCode
-	(Outcome)(0),                 // 36: crdtmesh.v1.Outcome
+	(*TableFormats)(nil),         // 12: crdtmesh.v1.TableFormats
+	(*KeyUpdate)(nil),            // 13: crdtmesh.v1.KeyUpdate
+	(*UpdateManyResponse)(nil),   // 14: crdtmesh.v1.UpdateManyResponse
+	(*UpdateResult)(nil),         // 15: crdtmesh.v1.UpdateResult
+	(*DeleteStateRequest)(nil),   // 16: crdtmesh.v1.DeleteStateRequest
+	(*DeleteStateResponse)(nil),  // 17: crdtmesh.v1.DeleteStateResponse
+	(*CompareAndSetRequest)(nil), // 18: crdtmesh.v1.CompareAndSetRequest
+	(*SwapRequest)(nil),          // 19: crdtmesh.v1.SwapRequest
+	(*SwapResponse)(nil),         // 20: crdtmesh.v1.SwapResponse
+	(*AwaitLockRequest)(nil),     // 21: crdtmesh.v1.AwaitLockRequest
+	(*AwaitLockResponse)(nil),    // 22: crdtmesh.v1.AwaitLockResponse
+	(*WatchStateRequest)(nil),    // 23: crdtmesh.v1.WatchStateRequest
+	(*WatchStateResponse)(nil),   // 24: crdtmesh.v1.WatchStateResponse
+	(*StateChange)(nil),          // 25: crdtmesh.v1.StateChange
+	(*SetDifference)(nil),        // 26: crdtmesh.v1.SetDifference
+	(*MapDifference)(nil),        // 27: crdtmesh.v1.MapDifference
+	(*KeyDifference)(nil),        // 28: crdtmesh.v1.KeyDifference
+	(*FlushWatchRequest)(nil),    // 29: crdtmesh.v1.FlushWatchRequest
+	(*FlushWatchResponse)(nil),   // 30: crdtmesh.v1.FlushWatchResponse
+	nil,                          // 31: crdtmesh.v1.TableFormats.FieldsEntry
+	(Level)(0),                   // 32: crdtmesh.v1.Level
+	(*LevelOptions)(nil),         // 33: crdtmesh.v1.LevelOptions
+	(*Data)(nil),                 // 34: crdtmesh.v1.Data
+	(*Value)(nil),                // 35: crdtmesh.v1.Value
+	(*Mutations)(nil),            // 36: crdtmesh.v1.Mutations
+	(ErrorCode)(0),               // 37: crdtmesh.v1.ErrorCode
+	(Outcome)(0),                 // 38: crdtmesh.v1.Outcome
 }
 var file_crdtmesh_v1_state_proto_depIdxs = []int32{
 	2,  // 0: crdtmesh.v1.GetStateRequest.key:type_name -> crdtmesh.v1.StateKey
-	30, // 1: crdtmesh.v1.GetStateRequest.level:type_name -> crdtmesh.v1.Level
-	31, // 2: crdtmesh.v1.GetStateRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
-	32, // 3: crdtmesh.v1.GetStateRequest.parts:type_name -> crdtmesh.v1.Data
+	32, // 1: crdtmesh.v1.GetStateRequest.level:type_name -> crdtmesh.v1.Level
+	33, // 2: crdtmesh.v1.GetStateRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
+	34, // 3: crdtmesh.v1.GetStateRequest.parts:type_name -> crdtmesh.v1.Data
 	2,  // 4: crdtmesh.v1.GetStateResponse.key:type_name -> crdtmesh.v1.StateKey
-	33, // 5: crdtmesh.v1.GetStateResponse.value:type_name -> crdtmesh.v1.Value
-	30, // 6: crdtmesh.v1.ListStateRequest.level:type_name -> crdtmesh.v1.Level
-	31, // 7: crdtmesh.v1.ListStateRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
+	35, // 5: crdtmesh.v1.GetStateResponse.value:type_name -> crdtmesh.v1.Value
+	32, // 6: crdtmesh.v1.ListStateRequest.level:type_name -> crdtmesh.v1.Level
+	33, // 7: crdtmesh.v1.ListStateRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
 	7,  // 8: crdtmesh.v1.ListStateResponse.entries:type_name -> crdtmesh.v1.StateEntry
 	2,  // 9: crdtmesh.v1.StateEntry.key:type_name -> crdtmesh.v1.StateKey
-	33, // 10: crdtmesh.v1.StateEntry.value:type_name -> crdtmesh.v1.Value
+	35, // 10: crdtmesh.v1.StateEntry.value:type_name -> crdtmesh.v1.Value
 	2,  // 11: crdtmesh.v1.EntryUpdate.key:type_name -> crdtmesh.v1.StateKey
-	34, // 12: crdtmesh.v1.EntryUpdate.mutations:type_name -> crdtmesh.v1.Mutations
+	36, // 12: crdtmesh.v1.EntryUpdate.mutations:type_name -> crdtmesh.v1.Mutations
 	2,  // 13: crdtmesh.v1.UpdateStateRequest.key:type_name -> crdtmesh.v1.StateKey
-	34, // 14: crdtmesh.v1.UpdateStateRequest.mutations:type_name -> crdtmesh.v1.Mutations
-	30, // 15: crdtmesh.v1.UpdateStateRequest.level:type_name -> crdtmesh.v1.Level
-	31, // 16: crdtmesh.v1.UpdateStateRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
+	36, // 14: crdtmesh.v1.UpdateStateRequest.mutations:type_name -> crdtmesh.v1.Mutations
+	32, // 15: crdtmesh.v1.UpdateStateRequest.level:type_name -> crdtmesh.v1.Level
+	33, // 16: crdtmesh.v1.UpdateStateRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
 	8,  // 17: crdtmesh.v1.UpdateStateRequest.others:type_name -> crdtmesh.v1.EntryUpdate
-	33, // 18: crdtmesh.v1.UpdateStateResponse.value:type_name -> crdtmesh.v1.Value
-	33, // 19: crdtmesh.v1.UpdateStateResponse.other_values:type_name -> crdtmesh.v1.Value
-	12, // 20: crdtmesh.v1.UpdateManyRequest.updates:type_name -> crdtmesh.v1.KeyUpdate
-	30, // 21: crdtmesh.v1.UpdateManyRequest.level:type_name -> crdtmesh.v1.Level
-	31, // 22: crdtmesh.v1.UpdateManyRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
-	34, // 23: crdtmesh.v1.KeyUpdate.mutations:type_name -> crdtmesh.v1.Mutations
-	14, // 24: crdtmesh.v1.UpdateManyResponse.results:type_name -> crdtmesh.v1.UpdateResult
-	35, // 25: crdtmesh.v1.UpdateResult.code:type_name -> crdtmesh.v1.ErrorCode
-	36, // 26: crdtmesh.v1.UpdateResult.outcome:type_name -> crdtmesh.v1.Outcome
-	2,  // 27: crdtmesh.v1.DeleteStateRequest.key:type_name -> crdtmesh.v1.StateKey
-	30, // 28: crdtmesh.v1.DeleteStateRequest.level:type_name -> crdtmesh.v1.Level
-	31, // 29: crdtmesh.v1.DeleteStateRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
-	2,  // 30: crdtmesh.v1.CompareAndSetRequest.key:type_name -> crdtmesh.v1.StateKey
-	32, // 31: crdtmesh.v1.CompareAndSetRequest.expected:type_name -> crdtmesh.v1.Data
-	32, // 32: crdtmesh.v1.CompareAndSetRequest.value:type_name -> crdtmesh.v1.Data
-	2,  // 33: crdtmesh.v1.SwapRequest.key:type_name -> crdtmesh.v1.StateKey
-	32, // 34: crdtmesh.v1.SwapRequest.value:type_name -> crdtmesh.v1.Data
-	32, // 35: crdtmesh.v1.SwapResponse.value:type_name -> crdtmesh.v1.Data
-	32, // 36: crdtmesh.v1.SwapResponse.previous:type_name -> crdtmesh.v1.Data
-	19, // 37: crdtmesh.v1.AwaitLockResponse.attempt:type_name -> crdtmesh.v1.SwapResponse
-	0,  // 38: crdtmesh.v1.WatchStateResponse.snapshot_begins:type_name -> crdtmesh.v1.SnapshotReason
-	24, // 39: crdtmesh.v1.WatchStateResponse.changes:type_name -> crdtmesh.v1.StateChange
-	1,  // 40: crdtmesh.v1.StateChange.kind:type_name -> crdtmesh.v1.StateChange.Kind
-	2,  // 41: crdtmesh.v1.StateChange.key:type_name -> crdtmesh.v1.StateKey
-	33, // 42: crdtmesh.v1.StateChange.value:type_name -> crdtmesh.v1.Value
-	33, // 43: crdtmesh.v1.StateChange.old_value:type_name -> crdtmesh.v1.Value
-	25, // 44: crdtmesh.v1.StateChange.set:type_name -> crdtmesh.v1.SetDifference
-	26, // 45: crdtmesh.v1.StateChange.map:type_name -> crdtmesh.v1.MapDifference
-	32, // 46: crdtmesh.v1.SetDifference.added:type_name -> crdtmesh.v1.Data
-	32, // 47: crdtmesh.v1.SetDifference.removed:type_name -> crdtmesh.v1.Data
-	27, // 48: crdtmesh.v1.MapDifference.keys:type_name -> crdtmesh.v1.KeyDifference
-	32, // 49: crdtmesh.v1.KeyDifference.old_value:type_name -> crdtmesh.v1.Data
-	32, // 50: crdtmesh.v1.KeyDifference.new_value:type_name -> crdtmesh.v1.Data
-	3,  // 51: crdtmesh.v1.State.Get:input_type -> crdtmesh.v1.GetStateRequest
-	5,  // 52: crdtmesh.v1.State.List:input_type -> crdtmesh.v1.ListStateRequest
-	9,  // 53: crdtmesh.v1.State.Update:input_type -> crdtmesh.v1.UpdateStateRequest
-	11, // 54: crdtmesh.v1.State.UpdateMany:input_type -> crdtmesh.v1.UpdateManyRequest
-	15, // 55: crdtmesh.v1.State.Delete:input_type -> crdtmesh.v1.DeleteStateRequest
-	17, // 56: crdtmesh.v1.State.CompareAndSet:input_type -> crdtmesh.v1.CompareAndSetRequest
-	18, // 57: crdtmesh.v1.State.Swap:input_type -> crdtmesh.v1.SwapRequest
-	20, // 58: crdtmesh.v1.State.AwaitLock:input_type -> crdtmesh.v1.AwaitLockRequest
-	22, // 59: crdtmesh.v1.State.Watch:input_type -> crdtmesh.v1.WatchStateRequest
-	28, // 60: crdtmesh.v1.State.FlushWatch:input_type -> crdtmesh.v1.FlushWatchRequest
-	4,  // 61: crdtmesh.v1.State.Get:output_type -> crdtmesh.v1.GetStateResponse
-	6,  // 62: crdtmesh.v1.State.List:output_type -> crdtmesh.v1.ListStateResponse
-	10, // 63: crdtmesh.v1.State.Update:output_type -> crdtmesh.v1.UpdateStateResponse
-	13, // 64: crdtmesh.v1.State.UpdateMany:output_type -> crdtmesh.v1.UpdateManyResponse
-	16, // 65: crdtmesh.v1.State.Delete:output_type -> crdtmesh.v1.DeleteStateResponse
-	19, // 66: crdtmesh.v1.State.CompareAndSet:output_type -> crdtmesh.v1.SwapResponse
-	19, // 67: crdtmesh.v1.State.Swap:output_type -> crdtmesh.v1.SwapResponse
-	21, // 68: crdtmesh.v1.State.AwaitLock:output_type -> crdtmesh.v1.AwaitLockResponse
-	23, // 69: crdtmesh.v1.State.Watch:output_type -> crdtmesh.v1.WatchStateResponse
-	29, // 70: crdtmesh.v1.State.FlushWatch:output_type -> crdtmesh.v1.FlushWatchResponse
-	61, // [61:71] is the sub-list for method output_type
-	51, // [51:61] is the sub-list for method input_type
-	51, // [51:51] is the sub-list for extension type_name
-	51, // [51:51] is the sub-list for extension extendee
-	0,  // [0:51] is the sub-list for field type_name
+	35, // 18: crdtmesh.v1.UpdateStateResponse.value:type_name -> crdtmesh.v1.Value
+	35, // 19: crdtmesh.v1.UpdateStateResponse.other_values:type_name -> crdtmesh.v1.Value
+	13, // 20: crdtmesh.v1.UpdateManyRequest.updates:type_name -> crdtmesh.v1.KeyUpdate
+	32, // 21: crdtmesh.v1.UpdateManyRequest.level:type_name -> crdtmesh.v1.Level
+	33, // 22: crdtmesh.v1.UpdateManyRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
+	12, // 23: crdtmesh.v1.UpdateManyRequest.formats:type_name -> crdtmesh.v1.TableFormats
+	31, // 24: crdtmesh.v1.TableFormats.fields:type_name -> crdtmesh.v1.TableFormats.FieldsEntry
+	36, // 25: crdtmesh.v1.KeyUpdate.mutations:type_name -> crdtmesh.v1.Mutations
+	15, // 26: crdtmesh.v1.UpdateManyResponse.results:type_name -> crdtmesh.v1.UpdateResult
+	37, // 27: crdtmesh.v1.UpdateResult.code:type_name -> crdtmesh.v1.ErrorCode
+	38, // 28: crdtmesh.v1.UpdateResult.outcome:type_name -> crdtmesh.v1.Outcome
+	2,  // 29: crdtmesh.v1.DeleteStateRequest.key:type_name -> crdtmesh.v1.StateKey
+	32, // 30: crdtmesh.v1.DeleteStateRequest.level:type_name -> crdtmesh.v1.Level
+	33, // 31: crdtmesh.v1.DeleteStateRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
+	2,  // 32: crdtmesh.v1.CompareAndSetRequest.key:type_name -> crdtmesh.v1.StateKey
+	34, // 33: crdtmesh.v1.CompareAndSetRequest.expected:type_name -> crdtmesh.v1.Data
+	34, // 34: crdtmesh.v1.CompareAndSetRequest.value:type_name -> crdtmesh.v1.Data
+	2,  // 35: crdtmesh.v1.SwapRequest.key:type_name -> crdtmesh.v1.StateKey
+	34, // 36: crdtmesh.v1.SwapRequest.value:type_name -> crdtmesh.v1.Data
+	34, // 37: crdtmesh.v1.SwapResponse.value:type_name -> crdtmesh.v1.Data
+	34, // 38: crdtmesh.v1.SwapResponse.previous:type_name -> crdtmesh.v1.Data
+	20, // 39: crdtmesh.v1.AwaitLockResponse.attempt:type_name -> crdtmesh.v1.SwapResponse
+	0,  // 40: crdtmesh.v1.WatchStateResponse.snapshot_begins:type_name -> crdtmesh.v1.SnapshotReason
+	25, // 41: crdtmesh.v1.WatchStateResponse.changes:type_name -> crdtmesh.v1.StateChange
+	1,  // 42: crdtmesh.v1.StateChange.kind:type_name -> crdtmesh.v1.StateChange.Kind
+	2,  // 43: crdtmesh.v1.StateChange.key:type_name -> crdtmesh.v1.StateKey
+	35, // 44: crdtmesh.v1.StateChange.value:type_name -> crdtmesh.v1.Value
+	35, // 45: crdtmesh.v1.StateChange.old_value:type_name -> crdtmesh.v1.Value
+	26, // 46: crdtmesh.v1.StateChange.set:type_name -> crdtmesh.v1.SetDifference
+	27, // 47: crdtmesh.v1.StateChange.map:type_name -> crdtmesh.v1.MapDifference
+	34, // 48: crdtmesh.v1.SetDifference.added:type_name -> crdtmesh.v1.Data
+	34, // 49: crdtmesh.v1.SetDifference.removed:type_name -> crdtmesh.v1.Data
+	28, // 50: crdtmesh.v1.MapDifference.keys:type_name -> crdtmesh.v1.KeyDifference
+	34, // 51: crdtmesh.v1.KeyDifference.old_value:type_name -> crdtmesh.v1.Data
+	34, // 52: crdtmesh.v1.KeyDifference.new_value:type_name -> crdtmesh.v1.Data
+	3,  // 53: crdtmesh.v1.State.Get:input_type -> crdtmesh.v1.GetStateRequest
+	5,  // 54: crdtmesh.v1.State.List:input_type -> crdtmesh.v1.ListStateRequest
+	9,  // 55: crdtmesh.v1.State.Update:input_type -> crdtmesh.v1.UpdateStateRequest
+	11, // 56: crdtmesh.v1.State.UpdateMany:input_type -> crdtmesh.v1.UpdateManyRequest
+	16, // 57: crdtmesh.v1.State.Delete:input_type -> crdtmesh.v1.DeleteStateRequest
+	18, // 58: crdtmesh.v1.State.CompareAndSet:input_type -> crdtmesh.v1.CompareAndSetRequest
+	19, // 59: crdtmesh.v1.State.Swap:input_type -> crdtmesh.v1.SwapRequest
+	21, // 60: crdtmesh.v1.State.AwaitLock:input_type -> crdtmesh.v1.AwaitLockRequest
+	23, // 61: crdtmesh.v1.State.Watch:input_type -> crdtmesh.v1.WatchStateRequest
+	29, // 62: crdtmesh.v1.State.FlushWatch:input_type -> crdtmesh.v1.FlushWatchRequest
+	4,  // 63: crdtmesh.v1.State.Get:output_type -> crdtmesh.v1.GetStateResponse
+	6,  // 64: crdtmesh.v1.State.List:output_type -> crdtmesh.v1.ListStateResponse
+	10, // 65: crdtmesh.v1.State.Update:output_type -> crdtmesh.v1.UpdateStateResponse
+	14, // 66: crdtmesh.v1.State.UpdateMany:output_type -> crdtmesh.v1.UpdateManyResponse
+	17, // 67: crdtmesh.v1.State.Delete:output_type -> crdtmesh.v1.DeleteStateResponse
+	20, // 68: crdtmesh.v1.State.CompareAndSet:output_type -> crdtmesh.v1.SwapResponse
+	20, // 69: crdtmesh.v1.State.Swap:output_type -> crdtmesh.v1.SwapResponse
+	22, // 70: crdtmesh.v1.State.AwaitLock:output_type -> crdtmesh.v1.AwaitLockResponse
+	24, // 71: crdtmesh.v1.State.Watch:output_type -> crdtmesh.v1.WatchStateResponse
+	30, // 72: crdtmesh.v1.State.FlushWatch:output_type -> crdtmesh.v1.FlushWatchResponse
+	63, // [63:73] is the sub-list for method output_type
+	53, // [53:63] is the sub-list for method input_type
+	53, // [53:53] is the sub-list for extension type_name
+	53, // [53:53] is the sub-list for extension extendee
+	0,  // [0:53] is the sub-list for field type_name
 }
 
 func init() { file_crdtmesh_v1_state_proto_init() }
@@ -2541,9 +2628,9 @@ func file_crdtmesh_v1_state_proto_init() {
 	file_crdtmesh_v1_values_proto_init()
 	file_crdtmesh_v1_state_proto_msgTypes[2].OneofWrappers = []any{}
 	file_crdtmesh_v1_state_proto_msgTypes[7].OneofWrappers = []any{}
-	file_crdtmesh_v1_state_proto_msgTypes[15].OneofWrappers = []any{}
 	file_crdtmesh_v1_state_proto_msgTypes[16].OneofWrappers = []any{}
-	file_crdtmesh_v1_state_proto_msgTypes[20].OneofWrappers = []any{
+	file_crdtmesh_v1_state_proto_msgTypes[17].OneofWrappers = []any{}
+	file_crdtmesh_v1_state_proto_msgTypes[21].OneofWrappers = []any{
 		(*WatchStateRequest_Key)(nil),
 		(*WatchStateRequest_Prefix)(nil),
 	}
@@ -2553,7 +2640,7 @@ func file_crdtmesh_v1_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_crdtmesh_v1_state_proto_rawDesc), len(file_crdtmesh_v1_state_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   28,
+			NumMessages:   30,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

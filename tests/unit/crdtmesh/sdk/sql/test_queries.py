@@ -173,12 +173,11 @@ def test_numeric_decimals_convert_only_what_is_declared_as_a_decimal():
     assert {"vat": 1.1, "city": 2} == json.loads(taxes)
 
 
-def test_numeric_decimals_warn_of_lost_digits_and_of_unknown_types():
+def test_numeric_decimals_warn_of_lost_digits():
     with bills({"total": "12345678901234567.81"}, has_numeric_decimals=True) as tables:
         tables.put((entry_key("a", "other"), "LWWRegister"), JsonState(BILL, "json", {}))
-        lost, unknown = queries.prepare(tables, "select * from bill, other").warnings
+        (lost,) = queries.prepare(tables, "select * from bill, other").warnings
     assert "12345678901234567.81 becomes" in lost
-    assert "no running host" in unknown
 
 
 def test_join_of_decimals_uses_a_real_index_where_an_automatic_one_loses_rows(monkeypatch):

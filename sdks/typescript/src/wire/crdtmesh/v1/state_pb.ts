@@ -14,7 +14,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file crdtmesh/v1/state.proto.
  */
 export const file_crdtmesh_v1_state: GenFile = /*@__PURE__*/
-  fileDesc("ChdjcmR0bWVzaC92MS9zdGF0ZS5wcm90bxILY3JkdG1lc2gudjEiNQoIU3RhdGVLZXkSDgoGc3lzdGVtGAEgASgJEgsKA2tleRgCIAEoCRIMCgR0eXBlGAMgASgJItIBCg9HZXRTdGF0ZVJlcXVlc3QSIgoDa2V5GAEgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSIQoFbGV2ZWwYAiABKA4yEi5jcmR0bWVzaC52MS5MZXZlbBIwCg1sZXZlbF9vcHRpb25zGAMgASgLMhkuY3JkdG1lc2gudjEuTGV2ZWxPcHRpb25zEg0KBWFmdGVyGAQgAygJEhUKDXdpdGhvdXRfdG9rZW4YBSABKAgSIAoFcGFydHMYBiADKAsyES5jcmR0bWVzaC52MS5EYXRhIqUBChBHZXRTdGF0ZVJlc3BvbnNlEg0KBWZvdW5kGAEgASgIEiIKA2tleRgCIAEoCzIVLmNyZHRtZXNoLnYxLlN0YXRlS2V5EiEKBXZhbHVlGAMgASgLMhIuY3JkdG1lc2gudjEuVmFsdWUSDQoFdG9rZW4YBCABKAkSGgoNZXhwaXJlc19hdF9tcxgFIAEoBEgAiAEBQhAKDl9leHBpcmVzX2F0X21zIuUBChBMaXN0U3RhdGVSZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCRIOCgZwcmVmaXgYAiABKAkSEQoJcGFnZV9zaXplGAMgASgNEhIKCnBhZ2VfdG9rZW4YBCABKAkSIQoFbGV2ZWwYBSABKA4yEi5jcmR0bWVzaC52MS5MZXZlbBIwCg1sZXZlbF9vcHRpb25zGAYgASgLMhkuY3JkdG1lc2gudjEuTGV2ZWxPcHRpb25zEhEKCXRlbXBsYXRlcxgHIAMoCRINCgVhZnRlchgIIAMoCRITCgt3aXRoX3Rva2VucxgJIAEoCCJmChFMaXN0U3RhdGVSZXNwb25zZRIoCgdlbnRyaWVzGAEgAygLMhcuY3JkdG1lc2gudjEuU3RhdGVFbnRyeRIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkSDgoGdG9rZW5zGAMgAygJIlMKClN0YXRlRW50cnkSIgoDa2V5GAEgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSIQoFdmFsdWUYAiABKAsyEi5jcmR0bWVzaC52MS5WYWx1ZSJcCgtFbnRyeVVwZGF0ZRIiCgNrZXkYASABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRIpCgltdXRhdGlvbnMYAiABKAsyFi5jcmR0bWVzaC52MS5NdXRhdGlvbnMixgIKElVwZGF0ZVN0YXRlUmVxdWVzdBIiCgNrZXkYASABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRIpCgltdXRhdGlvbnMYAiABKAsyFi5jcmR0bWVzaC52MS5NdXRhdGlvbnMSIQoFbGV2ZWwYAyABKA4yEi5jcmR0bWVzaC52MS5MZXZlbBIwCg1sZXZlbF9vcHRpb25zGAQgASgLMhkuY3JkdG1lc2gudjEuTGV2ZWxPcHRpb25zEigKBm90aGVycxgFIAMoCzIYLmNyZHRtZXNoLnYxLkVudHJ5VXBkYXRlEhQKDG9wZXJhdGlvbl9pZBgGIAEoCRITCgZ0dGxfbXMYByABKARIAIgBARIVCg13aXRob3V0X3Rva2VuGAggASgIEhUKDXdpdGhvdXRfdmFsdWUYCSABKAhCCQoHX3R0bF9tcyKCAQoTVXBkYXRlU3RhdGVSZXNwb25zZRIPCgdjaGFuZ2VkGAEgASgIEiEKBXZhbHVlGAIgASgLMhIuY3JkdG1lc2gudjEuVmFsdWUSKAoMb3RoZXJfdmFsdWVzGAMgAygLMhIuY3JkdG1lc2gudjEuVmFsdWUSDQoFdG9rZW4YBCABKAkiuAEKEVVwZGF0ZU1hbnlSZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCRInCgd1cGRhdGVzGAIgAygLMhYuY3JkdG1lc2gudjEuS2V5VXBkYXRlEiEKBWxldmVsGAMgASgOMhIuY3JkdG1lc2gudjEuTGV2ZWwSMAoNbGV2ZWxfb3B0aW9ucxgEIAEoCzIZLmNyZHRtZXNoLnYxLkxldmVsT3B0aW9ucxIVCg13aXRob3V0X3Rva2VuGAUgASgIIlEKCUtleVVwZGF0ZRILCgNrZXkYASABKAkSDAoEdHlwZRgCIAEoCRIpCgltdXRhdGlvbnMYAyABKAsyFi5jcmR0bWVzaC52MS5NdXRhdGlvbnMiUAoSVXBkYXRlTWFueVJlc3BvbnNlEioKB3Jlc3VsdHMYASADKAsyGS5jcmR0bWVzaC52MS5VcGRhdGVSZXN1bHQSDgoGdG9rZW5zGAIgAygJIo4BCgxVcGRhdGVSZXN1bHQSDwoHY2hhbmdlZBgBIAEoCBIkCgRjb2RlGAIgASgOMhYuY3JkdG1lc2gudjEuRXJyb3JDb2RlEiUKB291dGNvbWUYAyABKA4yFC5jcmR0bWVzaC52MS5PdXRjb21lEg8KB21lc3NhZ2UYBCABKAkSDwoHcmVmdXNhbBgFIAEoCSKkAQoSRGVsZXRlU3RhdGVSZXF1ZXN0EiIKA2tleRgBIAEoCzIVLmNyZHRtZXNoLnYxLlN0YXRlS2V5EiEKBWxldmVsGAIgASgOMhIuY3JkdG1lc2gudjEuTGV2ZWwSMAoNbGV2ZWxfb3B0aW9ucxgDIAEoCzIZLmNyZHRtZXNoLnYxLkxldmVsT3B0aW9ucxIVCg13aXRob3V0X3Rva2VuGAQgASgIIjMKE0RlbGV0ZVN0YXRlUmVzcG9uc2USDQoFZm91bmQYASABKAgSDQoFdG9rZW4YAiABKAkizgEKFENvbXBhcmVBbmRTZXRSZXF1ZXN0EiIKA2tleRgBIAEoCzIVLmNyZHRtZXNoLnYxLlN0YXRlS2V5EiMKCGV4cGVjdGVkGAIgASgLMhEuY3JkdG1lc2gudjEuRGF0YRIgCgV2YWx1ZRgDIAEoCzIRLmNyZHRtZXNoLnYxLkRhdGESEwoGdHRsX21zGAQgASgESACIAQESFAoMb3BlcmF0aW9uX2lkGAUgASgJEhUKDXdpdGhvdXRfdG9rZW4YBiABKAhCCQoHX3R0bF9tcyKgAQoLU3dhcFJlcXVlc3QSIgoDa2V5GAEgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSIAoFdmFsdWUYAiABKAsyES5jcmR0bWVzaC52MS5EYXRhEhMKBnR0bF9tcxgDIAEoBEgAiAEBEhQKDG9wZXJhdGlvbl9pZBgEIAEoCRIVCg13aXRob3V0X3Rva2VuGAUgASgIQgkKB190dGxfbXMihgEKDFN3YXBSZXNwb25zZRIPCgdhcHBsaWVkGAEgASgIEiAKBXZhbHVlGAIgASgLMhEuY3JkdG1lc2gudjEuRGF0YRIjCghwcmV2aW91cxgDIAEoCzIRLmNyZHRtZXNoLnYxLkRhdGESDwoHdmVyc2lvbhgEIAEoBBINCgV0b2tlbhgFIAEoCSJxChBBd2FpdExvY2tSZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCRIMCgRuYW1lGAIgASgJEg4KBmhvbGRlchgDIAEoCRIOCgZ0aWNrZXQYBCABKAkSDwoHd2FpdF9tcxgFIAEoDRIOCgZ0dGxfbXMYBiABKAQiTwoRQXdhaXRMb2NrUmVzcG9uc2USKgoHYXR0ZW1wdBgBIAEoCzIZLmNyZHRtZXNoLnYxLlN3YXBSZXNwb25zZRIOCgZ0aWNrZXQYAiABKAkixgEKEVdhdGNoU3RhdGVSZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCRINCgNrZXkYAiABKAlIABIQCgZwcmVmaXgYAyABKAlIABIMCgR0eXBlGAQgASgJEhgKC2ludGVydmFsX21zGAUgASgNSAGIAQESFAoMcmVzdW1lX3Rva2VuGAYgASgJEg4KBmxhdGVzdBgHIAEoCBIVCg13aG9sZV91cGRhdGVzGAggASgIQgsKCXNlbGVjdGlvbkIOCgxfaW50ZXJ2YWxfbXMiyAEKEldhdGNoU3RhdGVSZXNwb25zZRI0Cg9zbmFwc2hvdF9iZWdpbnMYASABKA4yGy5jcmR0bWVzaC52MS5TbmFwc2hvdFJlYXNvbhIpCgdjaGFuZ2VzGAIgAygLMhguY3JkdG1lc2gudjEuU3RhdGVDaGFuZ2USGQoRc25hcHNob3RfY29tcGxldGUYAyABKAgSFAoMcmVzdW1lX3Rva2VuGAQgASgJEhEKCWNvbnRpbnVlcxgGIAEoCEoECAUQBlIHd2FybmluZyLsAgoLU3RhdGVDaGFuZ2USKwoEa2luZBgBIAEoDjIdLmNyZHRtZXNoLnYxLlN0YXRlQ2hhbmdlLktpbmQSIgoDa2V5GAIgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSIQoFdmFsdWUYAyABKAsyEi5jcmR0bWVzaC52MS5WYWx1ZRIlCglvbGRfdmFsdWUYBCABKAsyEi5jcmR0bWVzaC52MS5WYWx1ZRInCgNzZXQYBSABKAsyGi5jcmR0bWVzaC52MS5TZXREaWZmZXJlbmNlEicKA21hcBgGIAEoCzIaLmNyZHRtZXNoLnYxLk1hcERpZmZlcmVuY2USDgoGbGFnZ2VkGAcgASgIEg8KB2V4cGlyZWQYCCABKAgiTwoES2luZBIUChBLSU5EX1VOU1BFQ0lGSUVEEAASCwoHUFJFU0VOVBABEgoKBkFCU0VOVBACEgsKB0NIQU5HRUQQAxILCgdERUxFVEVEEAQiVQoNU2V0RGlmZmVyZW5jZRIgCgVhZGRlZBgBIAMoCzIRLmNyZHRtZXNoLnYxLkRhdGESIgoHcmVtb3ZlZBgCIAMoCzIRLmNyZHRtZXNoLnYxLkRhdGEiOQoNTWFwRGlmZmVyZW5jZRIoCgRrZXlzGAEgAygLMhouY3JkdG1lc2gudjEuS2V5RGlmZmVyZW5jZSJoCg1LZXlEaWZmZXJlbmNlEgsKA2tleRgBIAEoCRIkCglvbGRfdmFsdWUYAiABKAsyES5jcmR0bWVzaC52MS5EYXRhEiQKCW5ld192YWx1ZRgDIAEoCzIRLmNyZHRtZXNoLnYxLkRhdGEiKQoRRmx1c2hXYXRjaFJlcXVlc3QSFAoMcmVzdW1lX3Rva2VuGAEgASgJIjUKEkZsdXNoV2F0Y2hSZXNwb25zZRINCgVmb3VuZBgBIAEoCBIQCghtZXNzYWdlcxgCIAEoBCqEAQoOU25hcHNob3RSZWFzb24SEQoNU05BUFNIT1RfTk9ORRAAEhIKDlNOQVBTSE9UX0ZJUlNUEAESFwoTU05BUFNIT1RfT1RIRVJfTk9ERRACEhQKEFNOQVBTSE9UX0VYUElSRUQQAxIcChhTTkFQU0hPVF9PVEhFUl9TRUxFQ1RJT04QBDLuBQoFU3RhdGUSQgoDR2V0EhwuY3JkdG1lc2gudjEuR2V0U3RhdGVSZXF1ZXN0Gh0uY3JkdG1lc2gudjEuR2V0U3RhdGVSZXNwb25zZRJFCgRMaXN0Eh0uY3JkdG1lc2gudjEuTGlzdFN0YXRlUmVxdWVzdBoeLmNyZHRtZXNoLnYxLkxpc3RTdGF0ZVJlc3BvbnNlEksKBlVwZGF0ZRIfLmNyZHRtZXNoLnYxLlVwZGF0ZVN0YXRlUmVxdWVzdBogLmNyZHRtZXNoLnYxLlVwZGF0ZVN0YXRlUmVzcG9uc2USTQoKVXBkYXRlTWFueRIeLmNyZHRtZXNoLnYxLlVwZGF0ZU1hbnlSZXF1ZXN0Gh8uY3JkdG1lc2gudjEuVXBkYXRlTWFueVJlc3BvbnNlEksKBkRlbGV0ZRIfLmNyZHRtZXNoLnYxLkRlbGV0ZVN0YXRlUmVxdWVzdBogLmNyZHRtZXNoLnYxLkRlbGV0ZVN0YXRlUmVzcG9uc2USTQoNQ29tcGFyZUFuZFNldBIhLmNyZHRtZXNoLnYxLkNvbXBhcmVBbmRTZXRSZXF1ZXN0GhkuY3JkdG1lc2gudjEuU3dhcFJlc3BvbnNlEjsKBFN3YXASGC5jcmR0bWVzaC52MS5Td2FwUmVxdWVzdBoZLmNyZHRtZXNoLnYxLlN3YXBSZXNwb25zZRJKCglBd2FpdExvY2sSHS5jcmR0bWVzaC52MS5Bd2FpdExvY2tSZXF1ZXN0Gh4uY3JkdG1lc2gudjEuQXdhaXRMb2NrUmVzcG9uc2USSgoFV2F0Y2gSHi5jcmR0bWVzaC52MS5XYXRjaFN0YXRlUmVxdWVzdBofLmNyZHRtZXNoLnYxLldhdGNoU3RhdGVSZXNwb25zZTABEk0KCkZsdXNoV2F0Y2gSHi5jcmR0bWVzaC52MS5GbHVzaFdhdGNoUmVxdWVzdBofLmNyZHRtZXNoLnYxLkZsdXNoV2F0Y2hSZXNwb25zZWIGcHJvdG8z", [file_crdtmesh_v1_values]);
+  fileDesc("ChdjcmR0bWVzaC92MS9zdGF0ZS5wcm90bxILY3JkdG1lc2gudjEiNQoIU3RhdGVLZXkSDgoGc3lzdGVtGAEgASgJEgsKA2tleRgCIAEoCRIMCgR0eXBlGAMgASgJItIBCg9HZXRTdGF0ZVJlcXVlc3QSIgoDa2V5GAEgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSIQoFbGV2ZWwYAiABKA4yEi5jcmR0bWVzaC52MS5MZXZlbBIwCg1sZXZlbF9vcHRpb25zGAMgASgLMhkuY3JkdG1lc2gudjEuTGV2ZWxPcHRpb25zEg0KBWFmdGVyGAQgAygJEhUKDXdpdGhvdXRfdG9rZW4YBSABKAgSIAoFcGFydHMYBiADKAsyES5jcmR0bWVzaC52MS5EYXRhIqUBChBHZXRTdGF0ZVJlc3BvbnNlEg0KBWZvdW5kGAEgASgIEiIKA2tleRgCIAEoCzIVLmNyZHRtZXNoLnYxLlN0YXRlS2V5EiEKBXZhbHVlGAMgASgLMhIuY3JkdG1lc2gudjEuVmFsdWUSDQoFdG9rZW4YBCABKAkSGgoNZXhwaXJlc19hdF9tcxgFIAEoBEgAiAEBQhAKDl9leHBpcmVzX2F0X21zIuUBChBMaXN0U3RhdGVSZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCRIOCgZwcmVmaXgYAiABKAkSEQoJcGFnZV9zaXplGAMgASgNEhIKCnBhZ2VfdG9rZW4YBCABKAkSIQoFbGV2ZWwYBSABKA4yEi5jcmR0bWVzaC52MS5MZXZlbBIwCg1sZXZlbF9vcHRpb25zGAYgASgLMhkuY3JkdG1lc2gudjEuTGV2ZWxPcHRpb25zEhEKCXRlbXBsYXRlcxgHIAMoCRINCgVhZnRlchgIIAMoCRITCgt3aXRoX3Rva2VucxgJIAEoCCJmChFMaXN0U3RhdGVSZXNwb25zZRIoCgdlbnRyaWVzGAEgAygLMhcuY3JkdG1lc2gudjEuU3RhdGVFbnRyeRIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkSDgoGdG9rZW5zGAMgAygJIlMKClN0YXRlRW50cnkSIgoDa2V5GAEgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSIQoFdmFsdWUYAiABKAsyEi5jcmR0bWVzaC52MS5WYWx1ZSJcCgtFbnRyeVVwZGF0ZRIiCgNrZXkYASABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRIpCgltdXRhdGlvbnMYAiABKAsyFi5jcmR0bWVzaC52MS5NdXRhdGlvbnMixgIKElVwZGF0ZVN0YXRlUmVxdWVzdBIiCgNrZXkYASABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRIpCgltdXRhdGlvbnMYAiABKAsyFi5jcmR0bWVzaC52MS5NdXRhdGlvbnMSIQoFbGV2ZWwYAyABKA4yEi5jcmR0bWVzaC52MS5MZXZlbBIwCg1sZXZlbF9vcHRpb25zGAQgASgLMhkuY3JkdG1lc2gudjEuTGV2ZWxPcHRpb25zEigKBm90aGVycxgFIAMoCzIYLmNyZHRtZXNoLnYxLkVudHJ5VXBkYXRlEhQKDG9wZXJhdGlvbl9pZBgGIAEoCRITCgZ0dGxfbXMYByABKARIAIgBARIVCg13aXRob3V0X3Rva2VuGAggASgIEhUKDXdpdGhvdXRfdmFsdWUYCSABKAhCCQoHX3R0bF9tcyKCAQoTVXBkYXRlU3RhdGVSZXNwb25zZRIPCgdjaGFuZ2VkGAEgASgIEiEKBXZhbHVlGAIgASgLMhIuY3JkdG1lc2gudjEuVmFsdWUSKAoMb3RoZXJfdmFsdWVzGAMgAygLMhIuY3JkdG1lc2gudjEuVmFsdWUSDQoFdG9rZW4YBCABKAki5AEKEVVwZGF0ZU1hbnlSZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCRInCgd1cGRhdGVzGAIgAygLMhYuY3JkdG1lc2gudjEuS2V5VXBkYXRlEiEKBWxldmVsGAMgASgOMhIuY3JkdG1lc2gudjEuTGV2ZWwSMAoNbGV2ZWxfb3B0aW9ucxgEIAEoCzIZLmNyZHRtZXNoLnYxLkxldmVsT3B0aW9ucxIVCg13aXRob3V0X3Rva2VuGAUgASgIEioKB2Zvcm1hdHMYBiABKAsyGS5jcmR0bWVzaC52MS5UYWJsZUZvcm1hdHMimAEKDFRhYmxlRm9ybWF0cxINCgV0YWJsZRgBIAEoCRI1CgZmaWVsZHMYAiADKAsyJS5jcmR0bWVzaC52MS5UYWJsZUZvcm1hdHMuRmllbGRzRW50cnkSEwoLaXNfY29tcGxldGUYAyABKAgaLQoLRmllbGRzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASJRCglLZXlVcGRhdGUSCwoDa2V5GAEgASgJEgwKBHR5cGUYAiABKAkSKQoJbXV0YXRpb25zGAMgASgLMhYuY3JkdG1lc2gudjEuTXV0YXRpb25zIlAKElVwZGF0ZU1hbnlSZXNwb25zZRIqCgdyZXN1bHRzGAEgAygLMhkuY3JkdG1lc2gudjEuVXBkYXRlUmVzdWx0Eg4KBnRva2VucxgCIAMoCSKOAQoMVXBkYXRlUmVzdWx0Eg8KB2NoYW5nZWQYASABKAgSJAoEY29kZRgCIAEoDjIWLmNyZHRtZXNoLnYxLkVycm9yQ29kZRIlCgdvdXRjb21lGAMgASgOMhQuY3JkdG1lc2gudjEuT3V0Y29tZRIPCgdtZXNzYWdlGAQgASgJEg8KB3JlZnVzYWwYBSABKAkipAEKEkRlbGV0ZVN0YXRlUmVxdWVzdBIiCgNrZXkYASABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRIhCgVsZXZlbBgCIAEoDjISLmNyZHRtZXNoLnYxLkxldmVsEjAKDWxldmVsX29wdGlvbnMYAyABKAsyGS5jcmR0bWVzaC52MS5MZXZlbE9wdGlvbnMSFQoNd2l0aG91dF90b2tlbhgEIAEoCCIzChNEZWxldGVTdGF0ZVJlc3BvbnNlEg0KBWZvdW5kGAEgASgIEg0KBXRva2VuGAIgASgJIs4BChRDb21wYXJlQW5kU2V0UmVxdWVzdBIiCgNrZXkYASABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRIjCghleHBlY3RlZBgCIAEoCzIRLmNyZHRtZXNoLnYxLkRhdGESIAoFdmFsdWUYAyABKAsyES5jcmR0bWVzaC52MS5EYXRhEhMKBnR0bF9tcxgEIAEoBEgAiAEBEhQKDG9wZXJhdGlvbl9pZBgFIAEoCRIVCg13aXRob3V0X3Rva2VuGAYgASgIQgkKB190dGxfbXMioAEKC1N3YXBSZXF1ZXN0EiIKA2tleRgBIAEoCzIVLmNyZHRtZXNoLnYxLlN0YXRlS2V5EiAKBXZhbHVlGAIgASgLMhEuY3JkdG1lc2gudjEuRGF0YRITCgZ0dGxfbXMYAyABKARIAIgBARIUCgxvcGVyYXRpb25faWQYBCABKAkSFQoNd2l0aG91dF90b2tlbhgFIAEoCEIJCgdfdHRsX21zIoYBCgxTd2FwUmVzcG9uc2USDwoHYXBwbGllZBgBIAEoCBIgCgV2YWx1ZRgCIAEoCzIRLmNyZHRtZXNoLnYxLkRhdGESIwoIcHJldmlvdXMYAyABKAsyES5jcmR0bWVzaC52MS5EYXRhEg8KB3ZlcnNpb24YBCABKAQSDQoFdG9rZW4YBSABKAkicQoQQXdhaXRMb2NrUmVxdWVzdBIOCgZzeXN0ZW0YASABKAkSDAoEbmFtZRgCIAEoCRIOCgZob2xkZXIYAyABKAkSDgoGdGlja2V0GAQgASgJEg8KB3dhaXRfbXMYBSABKA0SDgoGdHRsX21zGAYgASgEIk8KEUF3YWl0TG9ja1Jlc3BvbnNlEioKB2F0dGVtcHQYASABKAsyGS5jcmR0bWVzaC52MS5Td2FwUmVzcG9uc2USDgoGdGlja2V0GAIgASgJIsYBChFXYXRjaFN0YXRlUmVxdWVzdBIOCgZzeXN0ZW0YASABKAkSDQoDa2V5GAIgASgJSAASEAoGcHJlZml4GAMgASgJSAASDAoEdHlwZRgEIAEoCRIYCgtpbnRlcnZhbF9tcxgFIAEoDUgBiAEBEhQKDHJlc3VtZV90b2tlbhgGIAEoCRIOCgZsYXRlc3QYByABKAgSFQoNd2hvbGVfdXBkYXRlcxgIIAEoCEILCglzZWxlY3Rpb25CDgoMX2ludGVydmFsX21zIsgBChJXYXRjaFN0YXRlUmVzcG9uc2USNAoPc25hcHNob3RfYmVnaW5zGAEgASgOMhsuY3JkdG1lc2gudjEuU25hcHNob3RSZWFzb24SKQoHY2hhbmdlcxgCIAMoCzIYLmNyZHRtZXNoLnYxLlN0YXRlQ2hhbmdlEhkKEXNuYXBzaG90X2NvbXBsZXRlGAMgASgIEhQKDHJlc3VtZV90b2tlbhgEIAEoCRIRCgljb250aW51ZXMYBiABKAhKBAgFEAZSB3dhcm5pbmci7AIKC1N0YXRlQ2hhbmdlEisKBGtpbmQYASABKA4yHS5jcmR0bWVzaC52MS5TdGF0ZUNoYW5nZS5LaW5kEiIKA2tleRgCIAEoCzIVLmNyZHRtZXNoLnYxLlN0YXRlS2V5EiEKBXZhbHVlGAMgASgLMhIuY3JkdG1lc2gudjEuVmFsdWUSJQoJb2xkX3ZhbHVlGAQgASgLMhIuY3JkdG1lc2gudjEuVmFsdWUSJwoDc2V0GAUgASgLMhouY3JkdG1lc2gudjEuU2V0RGlmZmVyZW5jZRInCgNtYXAYBiABKAsyGi5jcmR0bWVzaC52MS5NYXBEaWZmZXJlbmNlEg4KBmxhZ2dlZBgHIAEoCBIPCgdleHBpcmVkGAggASgIIk8KBEtpbmQSFAoQS0lORF9VTlNQRUNJRklFRBAAEgsKB1BSRVNFTlQQARIKCgZBQlNFTlQQAhILCgdDSEFOR0VEEAMSCwoHREVMRVRFRBAEIlUKDVNldERpZmZlcmVuY2USIAoFYWRkZWQYASADKAsyES5jcmR0bWVzaC52MS5EYXRhEiIKB3JlbW92ZWQYAiADKAsyES5jcmR0bWVzaC52MS5EYXRhIjkKDU1hcERpZmZlcmVuY2USKAoEa2V5cxgBIAMoCzIaLmNyZHRtZXNoLnYxLktleURpZmZlcmVuY2UiaAoNS2V5RGlmZmVyZW5jZRILCgNrZXkYASABKAkSJAoJb2xkX3ZhbHVlGAIgASgLMhEuY3JkdG1lc2gudjEuRGF0YRIkCgluZXdfdmFsdWUYAyABKAsyES5jcmR0bWVzaC52MS5EYXRhIikKEUZsdXNoV2F0Y2hSZXF1ZXN0EhQKDHJlc3VtZV90b2tlbhgBIAEoCSI1ChJGbHVzaFdhdGNoUmVzcG9uc2USDQoFZm91bmQYASABKAgSEAoIbWVzc2FnZXMYAiABKAQqhAEKDlNuYXBzaG90UmVhc29uEhEKDVNOQVBTSE9UX05PTkUQABISCg5TTkFQU0hPVF9GSVJTVBABEhcKE1NOQVBTSE9UX09USEVSX05PREUQAhIUChBTTkFQU0hPVF9FWFBJUkVEEAMSHAoYU05BUFNIT1RfT1RIRVJfU0VMRUNUSU9OEAQy7gUKBVN0YXRlEkIKA0dldBIcLmNyZHRtZXNoLnYxLkdldFN0YXRlUmVxdWVzdBodLmNyZHRtZXNoLnYxLkdldFN0YXRlUmVzcG9uc2USRQoETGlzdBIdLmNyZHRtZXNoLnYxLkxpc3RTdGF0ZVJlcXVlc3QaHi5jcmR0bWVzaC52MS5MaXN0U3RhdGVSZXNwb25zZRJLCgZVcGRhdGUSHy5jcmR0bWVzaC52MS5VcGRhdGVTdGF0ZVJlcXVlc3QaIC5jcmR0bWVzaC52MS5VcGRhdGVTdGF0ZVJlc3BvbnNlEk0KClVwZGF0ZU1hbnkSHi5jcmR0bWVzaC52MS5VcGRhdGVNYW55UmVxdWVzdBofLmNyZHRtZXNoLnYxLlVwZGF0ZU1hbnlSZXNwb25zZRJLCgZEZWxldGUSHy5jcmR0bWVzaC52MS5EZWxldGVTdGF0ZVJlcXVlc3QaIC5jcmR0bWVzaC52MS5EZWxldGVTdGF0ZVJlc3BvbnNlEk0KDUNvbXBhcmVBbmRTZXQSIS5jcmR0bWVzaC52MS5Db21wYXJlQW5kU2V0UmVxdWVzdBoZLmNyZHRtZXNoLnYxLlN3YXBSZXNwb25zZRI7CgRTd2FwEhguY3JkdG1lc2gudjEuU3dhcFJlcXVlc3QaGS5jcmR0bWVzaC52MS5Td2FwUmVzcG9uc2USSgoJQXdhaXRMb2NrEh0uY3JkdG1lc2gudjEuQXdhaXRMb2NrUmVxdWVzdBoeLmNyZHRtZXNoLnYxLkF3YWl0TG9ja1Jlc3BvbnNlEkoKBVdhdGNoEh4uY3JkdG1lc2gudjEuV2F0Y2hTdGF0ZVJlcXVlc3QaHy5jcmR0bWVzaC52MS5XYXRjaFN0YXRlUmVzcG9uc2UwARJNCgpGbHVzaFdhdGNoEh4uY3JkdG1lc2gudjEuRmx1c2hXYXRjaFJlcXVlc3QaHy5jcmR0bWVzaC52MS5GbHVzaFdhdGNoUmVzcG9uc2ViBnByb3RvMw", [file_crdtmesh_v1_values]);
 
 /**
  * All three fields identify an entry, because the same key may exist with two types.
@@ -432,6 +432,13 @@ export type UpdateManyRequest = Message<"crdtmesh.v1.UpdateManyRequest"> & {
    * @generated from field: bool without_token = 5;
    */
   withoutToken: boolean;
+
+  /**
+   * Stored unless all updates are refused. A request without updates only declares.
+   *
+   * @generated from field: crdtmesh.v1.TableFormats formats = 6;
+   */
+  formats?: TableFormats | undefined;
 };
 
 /**
@@ -440,6 +447,41 @@ export type UpdateManyRequest = Message<"crdtmesh.v1.UpdateManyRequest"> & {
  */
 export const UpdateManyRequestSchema: GenMessage<UpdateManyRequest> = /*@__PURE__*/
   messageDesc(file_crdtmesh_v1_state, 9);
+
+/**
+ * What a writer knows about the fields of a table. The cluster stores it, so that all readers compare decimals and
+ * times by value. Its keywords are added to the stored ones, at any depth.
+ *
+ * @generated from message crdtmesh.v1.TableFormats
+ */
+export type TableFormats = Message<"crdtmesh.v1.TableFormats"> & {
+  /**
+   * @generated from field: string table = 1;
+   */
+  table: string;
+
+  /**
+   * By stored name, a JSON Schema without references, such as {"format": "decimal"}. `format` is decimal, date-time,
+   * time, or text, which cancels an earlier one. `default` is the value of a row that lacks the field.
+   *
+   * @generated from field: map<string, string> fields = 2;
+   */
+  fields: { [key: string]: string };
+
+  /**
+   * The schemas have the whole type of each field. They then replace the stored ones if the table has no rows.
+   *
+   * @generated from field: bool is_complete = 3;
+   */
+  isComplete: boolean;
+};
+
+/**
+ * Describes the message crdtmesh.v1.TableFormats.
+ * Use `create(TableFormatsSchema)` to create a new message.
+ */
+export const TableFormatsSchema: GenMessage<TableFormats> = /*@__PURE__*/
+  messageDesc(file_crdtmesh_v1_state, 10);
 
 /**
  * @generated from message crdtmesh.v1.KeyUpdate
@@ -468,7 +510,7 @@ export type KeyUpdate = Message<"crdtmesh.v1.KeyUpdate"> & {
  * Use `create(KeyUpdateSchema)` to create a new message.
  */
 export const KeyUpdateSchema: GenMessage<KeyUpdate> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 10);
+  messageDesc(file_crdtmesh_v1_state, 11);
 
 /**
  * @generated from message crdtmesh.v1.UpdateManyResponse
@@ -494,7 +536,7 @@ export type UpdateManyResponse = Message<"crdtmesh.v1.UpdateManyResponse"> & {
  * Use `create(UpdateManyResponseSchema)` to create a new message.
  */
 export const UpdateManyResponseSchema: GenMessage<UpdateManyResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 11);
+  messageDesc(file_crdtmesh_v1_state, 12);
 
 /**
  * @generated from message crdtmesh.v1.UpdateResult
@@ -537,7 +579,7 @@ export type UpdateResult = Message<"crdtmesh.v1.UpdateResult"> & {
  * Use `create(UpdateResultSchema)` to create a new message.
  */
 export const UpdateResultSchema: GenMessage<UpdateResult> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 12);
+  messageDesc(file_crdtmesh_v1_state, 13);
 
 /**
  * @generated from message crdtmesh.v1.DeleteStateRequest
@@ -573,7 +615,7 @@ export type DeleteStateRequest = Message<"crdtmesh.v1.DeleteStateRequest"> & {
  * Use `create(DeleteStateRequestSchema)` to create a new message.
  */
 export const DeleteStateRequestSchema: GenMessage<DeleteStateRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 13);
+  messageDesc(file_crdtmesh_v1_state, 14);
 
 /**
  * @generated from message crdtmesh.v1.DeleteStateResponse
@@ -599,7 +641,7 @@ export type DeleteStateResponse = Message<"crdtmesh.v1.DeleteStateResponse"> & {
  * Use `create(DeleteStateResponseSchema)` to create a new message.
  */
 export const DeleteStateResponseSchema: GenMessage<DeleteStateResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 14);
+  messageDesc(file_crdtmesh_v1_state, 15);
 
 /**
  * @generated from message crdtmesh.v1.CompareAndSetRequest
@@ -656,7 +698,7 @@ export type CompareAndSetRequest = Message<"crdtmesh.v1.CompareAndSetRequest"> &
  * Use `create(CompareAndSetRequestSchema)` to create a new message.
  */
 export const CompareAndSetRequestSchema: GenMessage<CompareAndSetRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 15);
+  messageDesc(file_crdtmesh_v1_state, 16);
 
 /**
  * @generated from message crdtmesh.v1.SwapRequest
@@ -695,7 +737,7 @@ export type SwapRequest = Message<"crdtmesh.v1.SwapRequest"> & {
  * Use `create(SwapRequestSchema)` to create a new message.
  */
 export const SwapRequestSchema: GenMessage<SwapRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 16);
+  messageDesc(file_crdtmesh_v1_state, 17);
 
 /**
  * @generated from message crdtmesh.v1.SwapResponse
@@ -742,7 +784,7 @@ export type SwapResponse = Message<"crdtmesh.v1.SwapResponse"> & {
  * Use `create(SwapResponseSchema)` to create a new message.
  */
 export const SwapResponseSchema: GenMessage<SwapResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 17);
+  messageDesc(file_crdtmesh_v1_state, 18);
 
 /**
  * @generated from message crdtmesh.v1.AwaitLockRequest
@@ -794,7 +836,7 @@ export type AwaitLockRequest = Message<"crdtmesh.v1.AwaitLockRequest"> & {
  * Use `create(AwaitLockRequestSchema)` to create a new message.
  */
 export const AwaitLockRequestSchema: GenMessage<AwaitLockRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 18);
+  messageDesc(file_crdtmesh_v1_state, 19);
 
 /**
  * @generated from message crdtmesh.v1.AwaitLockResponse
@@ -820,7 +862,7 @@ export type AwaitLockResponse = Message<"crdtmesh.v1.AwaitLockResponse"> & {
  * Use `create(AwaitLockResponseSchema)` to create a new message.
  */
 export const AwaitLockResponseSchema: GenMessage<AwaitLockResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 19);
+  messageDesc(file_crdtmesh_v1_state, 20);
 
 /**
  * @generated from message crdtmesh.v1.WatchStateRequest
@@ -891,7 +933,7 @@ export type WatchStateRequest = Message<"crdtmesh.v1.WatchStateRequest"> & {
  * Use `create(WatchStateRequestSchema)` to create a new message.
  */
 export const WatchStateRequestSchema: GenMessage<WatchStateRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 20);
+  messageDesc(file_crdtmesh_v1_state, 21);
 
 /**
  * @generated from message crdtmesh.v1.WatchStateResponse
@@ -935,7 +977,7 @@ export type WatchStateResponse = Message<"crdtmesh.v1.WatchStateResponse"> & {
  * Use `create(WatchStateResponseSchema)` to create a new message.
  */
 export const WatchStateResponseSchema: GenMessage<WatchStateResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 21);
+  messageDesc(file_crdtmesh_v1_state, 22);
 
 /**
  * @generated from message crdtmesh.v1.StateChange
@@ -999,7 +1041,7 @@ export type StateChange = Message<"crdtmesh.v1.StateChange"> & {
  * Use `create(StateChangeSchema)` to create a new message.
  */
 export const StateChangeSchema: GenMessage<StateChange> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 22);
+  messageDesc(file_crdtmesh_v1_state, 23);
 
 /**
  * @generated from enum crdtmesh.v1.StateChange.Kind
@@ -1039,7 +1081,7 @@ export enum StateChange_Kind {
  * Describes the enum crdtmesh.v1.StateChange.Kind.
  */
 export const StateChange_KindSchema: GenEnum<StateChange_Kind> = /*@__PURE__*/
-  enumDesc(file_crdtmesh_v1_state, 22, 0);
+  enumDesc(file_crdtmesh_v1_state, 23, 0);
 
 /**
  * @generated from message crdtmesh.v1.SetDifference
@@ -1061,7 +1103,7 @@ export type SetDifference = Message<"crdtmesh.v1.SetDifference"> & {
  * Use `create(SetDifferenceSchema)` to create a new message.
  */
 export const SetDifferenceSchema: GenMessage<SetDifference> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 23);
+  messageDesc(file_crdtmesh_v1_state, 24);
 
 /**
  * @generated from message crdtmesh.v1.MapDifference
@@ -1078,7 +1120,7 @@ export type MapDifference = Message<"crdtmesh.v1.MapDifference"> & {
  * Use `create(MapDifferenceSchema)` to create a new message.
  */
 export const MapDifferenceSchema: GenMessage<MapDifference> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 24);
+  messageDesc(file_crdtmesh_v1_state, 25);
 
 /**
  * @generated from message crdtmesh.v1.KeyDifference
@@ -1109,7 +1151,7 @@ export type KeyDifference = Message<"crdtmesh.v1.KeyDifference"> & {
  * Use `create(KeyDifferenceSchema)` to create a new message.
  */
 export const KeyDifferenceSchema: GenMessage<KeyDifference> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 25);
+  messageDesc(file_crdtmesh_v1_state, 26);
 
 /**
  * @generated from message crdtmesh.v1.FlushWatchRequest
@@ -1128,7 +1170,7 @@ export type FlushWatchRequest = Message<"crdtmesh.v1.FlushWatchRequest"> & {
  * Use `create(FlushWatchRequestSchema)` to create a new message.
  */
 export const FlushWatchRequestSchema: GenMessage<FlushWatchRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 26);
+  messageDesc(file_crdtmesh_v1_state, 27);
 
 /**
  * @generated from message crdtmesh.v1.FlushWatchResponse
@@ -1154,7 +1196,7 @@ export type FlushWatchResponse = Message<"crdtmesh.v1.FlushWatchResponse"> & {
  * Use `create(FlushWatchResponseSchema)` to create a new message.
  */
 export const FlushWatchResponseSchema: GenMessage<FlushWatchResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 27);
+  messageDesc(file_crdtmesh_v1_state, 28);
 
 /**
  * Why a snapshot begins.

@@ -1,0 +1,88 @@
+"""`crdtmesh table formats`: shows and corrects what the writers of a table have declared about its fields."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from typing import TYPE_CHECKING
+
+import click
+
+from crdtmesh.cli.support.client import client_command, fail, split_name
+from crdtmesh.cli.support.tables import echo, echo_table
+from crdtmesh.errors import ConfigError
+
+if TYPE_CHECKING:
+    from crdtmesh.common.row_schemas import Schema
+    from crdtmesh.sdk.client.client import Client
+
+
+@click.command(name="formats")
+@click.argument("name", metavar="[SYSTEM/]TABLE")
+@click.option(
+    "--set",
+    "changes",
+    multiple=True,
+    metavar="FIELD=FORMAT",
+    help="Declare the format of a stored field: decimal, time or text. May be repeated.",
+)
+@client_command
+async def show_formats(client: Client, *, output: str, name: str, changes: tuple[str, ...]) -> None:
+    """Show or correct the declared formats of a table's fields.
+
+    crdtmesh table formats inn/lines --set price=decimal
+
+    SQL compares decimals and times by value. No row is changed. A program that still declares another format restores
+    it when it next connects.
+    """
+    from crdtmesh.sdk.entries.many_updates import table_formats, update_many
+
+    system, table = split_name(name)
+    given = {field.strip(): kind.strip() for field, _, kind in (each.rpartition("=") for each in changes)}
+    if "" in given:
+        raise ConfigError("--set: expected FIELD=FORMAT, as in price=decimal")
+    try:
+        declaration = table_formats(table, given)
+    except ValueError as error:
+        raise ConfigError(f"--set: {error}") from None
+    if given:
+        await update_many(client.unary, system, [], formats=declaration)
+    schemas = await declared_schemas(client, system, table)
+    if not given.keys() <= schemas.keys():  # previous release: its nodes ignore declarations
+        fail("this node does not store formats; upgrade it", output=output, outcome="not_applied")
+    formats = dict(pair for field, schema in schemas.items() for pair in _formats_in(field, schema))
+    defaults = {field: schema["default"] for field, schema in schemas.items() if "default" in schema}
+    if output == "json":
+        click.echo(json.dumps({"formats": formats, "defaults": defaults}))
+    elif fields := sorted({*formats, *defaults}):
+        shown = {field: json.dumps(value, ensure_ascii=False) for field, value in defaults.items()}
+        rows = [(field, formats.get(field, ""), shown.get(field, "")) for field in fields]
+        echo_table(("FIELD", "FORMAT", "DEFAULT"), rows)
+    else:
+        echo(f"{system}/{table} has no declared formats at this node")
+
+
+async def declared_schemas(client: Client, system: str, table: str) -> dict[str, Schema]:
+    """Returns the stored schema of each declared field of a table."""
+    from crdtmesh.crdts.maps.row import ROW_TYPE
+    from crdtmesh.wire.gen.crdtmesh.v1.actors_pb2 import ListActorsRequest
+
+    found = await client.unary("Actors.List", ListActorsRequest(system=system, no_wait=True))
+    texts = [each.state_formats[0] for each in found.stored if (each.id.name, each.state_type) == (table, ROW_TYPE)]
+    return json.loads(texts[0])["schema"]["properties"] if texts else {}
+
+
+def format_name(schema: Schema) -> str:
+    """Returns `decimal`, `time` or `text` for a field that is declared so; otherwise an empty string."""
+    return {"decimal": "decimal", "date-time": "time", "time": "time", "text": "text"}.get(schema.get("format", ""), "")
+
+
+def _formats_in(path: str, schema: Schema) -> Iterator[tuple[str, str]]:
+    """Yields the path and the format of a field and of its parts, such as `address.since` and `tips[]`."""
+    if name := format_name(schema):
+        yield path, name
+    for member, part in schema.get("properties", {}).items():
+        yield from _formats_in(f"{path}.{member}", part)
+    for keyword, step in (("items", "[]"), ("additionalProperties", ".*")):
+        if keyword in schema:
+            yield from _formats_in(path + step, schema[keyword])
