@@ -144,8 +144,8 @@ func TestEntriesKeepTheirTypes(t *testing.T) {
 }
 
 func TestEntriesMayBeMessages(t *testing.T) {
-	const expected = `{"name":"b","XXX_a":{"PayMethod":{"CardName":"visa"},"tip":1,"paidAt":5}}`
-	found, err := runTurn(jsonType, `{"XXX_a":{"cardName":"visa","tip":1,"paidAt":5}}`, func(s *shelf[*map[string]*opaque.Payment]) { s.Name = "b" })
+	const expected = `{"name":"b","XXX_a":{"PayMethod":{"CardName":"visa"},"tip":1}}`
+	found, err := runTurn(jsonType, `{"XXX_a":{"cardName":"visa","tip":1}}`, func(s *shelf[*map[string]*opaque.Payment]) { s.Name = "b" })
 	if !isSameJSON([]byte(expected), []byte(found)) {
 		t.Errorf("expected %s, got %s, %v", expected, found, err)
 	}

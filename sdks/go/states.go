@@ -238,7 +238,7 @@ func mustRead[T any](data *wire.Data) T {
 		var none T
 		return none
 	}
-	value, err := As[T](fromData(data))
+	value, err := converted[T](fromData(data))
 	if err != nil {
 		panic(err.Error())
 	}

@@ -35,7 +35,7 @@ async def test_named_subscription_keeps_messages_while_it_has_no_reader(trio: Tr
                     await message.accept()
                     continue
                 if message.value == 7 and 7 not in came:
-                    await message.reject("later")
+                    await message.reject("later \ud83d")  # half an emoji
                 else:
                     await message.accept()
                 came.append(message.value)

@@ -245,7 +245,7 @@ async def test_generated_default_in_a_typed_map_is_stored_by_the_turn_that_reads
     async with deployment(system) as mesh:
         await mesh.client.map("shop", "catalog").put("tea", {"price": 3})
         typed = mesh.client.map("shop", "catalog", of=WithId)
-        with pytest.warns(RuntimeWarning, match="default factory"):
+        with pytest.raises(UnreadableAnswer, match="default is generated"):
             await typed.get()
         shown = await mesh.call("catalog", "id_of", "tea", parent="")
         assert shown == (await typed.get())["tea"].id

@@ -16,16 +16,6 @@ class Product:
     id: uuid.UUID = field(default_factory=uuid.uuid4)
 
 
-async def test_value_without_a_generated_default_is_read_with_a_warning():
-    async with ActorTestKit.running(System("shop")) as kit:
-        await kit.map("shop", "products").put("tea", {"cents": 300})
-        products = kit.map("shop", "products", of=Product)
-
-        assert 300 == (await products.put("milk", Product(120)))["tea"].cents
-        with pytest.warns(RuntimeWarning, match="default factory"):
-            assert 300 == (await products.get())["tea"].cents
-
-
 async def test_applied_write_does_not_raise_for_another_value_that_does_not_fit():
     milk = Product(120)
     async with ActorTestKit.running(System("shop")) as kit:
