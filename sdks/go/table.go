@@ -29,6 +29,9 @@ type TableOptions struct {
 	StoredAs map[string]string
 	// Dropped lists the stored names of the fields that the struct no longer has.
 	Dropped []string
+	// Formats has the format of each string field that holds decimals or times, so that all readers compare them by
+	// value. A time.Time needs none, nor does a type that is encoded as the text of a number, unless it is in an any.
+	Formats map[string]FieldFormat
 }
 
 // InsertRule says what an insertion does with a row that exists with other values.
@@ -49,19 +52,28 @@ type Table[T any] struct {
 	entries  Entries
 	name     string
 	rows     rowFormat
+	formats  rowDeclarations
+	table    string
 	ifExists InsertRule
 }
 
 // TableOf returns a table, and sends nothing. It panics if the options do not fit T, or if T is not a struct.
 func TableOf[T any](mesh *Mesh, system, name string, options TableOptions) Table[T] {
 	rows, err := newRowFormat(reflect.TypeFor[T](), options)
+	var formats rowDeclarations
+	if err == nil {
+		formats, err = newRowDeclarations(rows, options.Formats)
+	}
 	if err == nil && name == "" {
 		err = errors.New("its name is empty")
 	}
 	if err != nil {
 		panic(fmt.Sprintf("table %s/%s: %v", system, name, err))
 	}
-	return Table[T]{entries: mesh.Entries(system, "").Of(name), name: system + "/" + name, rows: rows, ifExists: RefuseExisting}
+	return Table[T]{
+		entries: mesh.Entries(system, "").Of(name), name: system + "/" + name, table: name, rows: rows, formats: formats,
+		ifExists: RefuseExisting,
+	}
 }
 
 // IfExists returns the same table with another rule for its insertions: trees.IfExists(KeepExisting).Insert(ctx, tree).
@@ -80,6 +92,7 @@ func (t Table[T]) Insert(ctx context.Context, row T, options ...StateOption) (bo
 // it sends the first. It is not atomic: after an error with the outcome [Unknown], repeat it.
 func (t Table[T]) InsertMany(ctx context.Context, rows []T, options ...StateOption) (int, error) {
 	updates, seen := make([]*wire.KeyUpdate, len(rows)), map[string]bool{}
+	stored := make([]map[string]*wire.Data, len(rows))
 	for i, row := range rows {
 		fields, err := t.rows.stored(row)
 		if err != nil {
@@ -92,10 +105,10 @@ func (t Table[T]) InsertMany(ctx context.Context, rows []T, options ...StateOpti
 		if seen[key.key] {
 			return 0, t.invalid(fmt.Errorf("two rows have the key %.64v", fromData(fields[t.rows.key])))
 		}
-		seen[key.key] = true
+		seen[key.key], stored[i] = true, fields
 		updates[i] = t.change(key, "insert", fields, &wire.Data{Kind: &wire.Data_Text{Text: string(t.ifExists)}})
 	}
-	return t.write(ctx, updates, options)
+	return t.write(ctx, updates, t.formats.of(stored...), options)
 }
 
 // Update writes the named fields of a row, and leaves the others alone. It fails if the node has no such row.
@@ -149,8 +162,8 @@ func (t Table[T]) Delete(ctx context.Context, key any, options ...StateOption) (
 	return entry.Delete(ctx, rowType, options...)
 }
 
-// Where yields the rows whose fields have these values; nil selects all. It reads the whole table as [Entries.List]
-// does, and ends at the first error.
+// Where yields the rows whose fields have these values; nil selects all. Decimals and times are compared by value. It
+// reads the whole table as [Entries.List] does, and ends at the first error.
 func (t Table[T]) Where(ctx context.Context, equal map[string]any, options ...StateOption) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		wanted, err := t.rows.some(equal)
@@ -158,7 +171,7 @@ func (t Table[T]) Where(ctx context.Context, equal map[string]any, options ...St
 			yield(*new(T), t.invalid(err))
 			return
 		}
-		chosen := termsOf(options)
+		chosen, formats := termsOf(options), t.formats.of(wanted)
 		for entry, err := range t.entries.list(ctx, chosen, chosen.session) {
 			var row *T
 			if err == nil {
@@ -168,7 +181,7 @@ func (t Table[T]) Where(ctx context.Context, equal map[string]any, options ...St
 				yield(*new(T), err)
 				return
 			}
-			if row != nil && t.rows.matches(*row, wanted) && !yield(*row, nil) {
+			if row != nil && t.rows.matches(*row, wanted, formats) && !yield(*row, nil) {
 				return
 			}
 		}
@@ -200,7 +213,7 @@ func (t Table[T]) edit(ctx context.Context, id *wire.Data, fields map[string]*wi
 	if fields[t.rows.key] != nil {
 		return t.invalid(fmt.Errorf("the key %s can't be changed; insert a new row instead", t.rows.key))
 	}
-	_, err = t.write(ctx, []*wire.KeyUpdate{t.change(key, "update", fields)}, options)
+	_, err = t.write(ctx, []*wire.KeyUpdate{t.change(key, "update", fields)}, t.formats.of(fields), options)
 	return err
 }
 
@@ -229,7 +242,7 @@ func (t Table[T]) change(key Key, name string, fields map[string]*wire.Data, mor
 }
 
 // write sends updates until a request has a failure, and returns how many rows changed.
-func (t Table[T]) write(ctx context.Context, updates []*wire.KeyUpdate, options []StateOption) (changed int, err error) {
+func (t Table[T]) write(ctx context.Context, updates []*wire.KeyUpdate, formats map[string]*valueFormats, options []StateOption) (changed int, err error) {
 	chosen := termsOf(options)
 	if chosen != (stateTerms{level: chosen.level, session: chosen.session}) {
 		return 0, notApplied("invalid_request", "a table takes no option other than In and AtMajority")
@@ -240,7 +253,7 @@ func (t Table[T]) write(ctx context.Context, updates []*wire.KeyUpdate, options 
 			size += proto.Size(updates[count])
 		}
 		var more int
-		more, err = t.send(ctx, updates[:count], chosen)
+		more, err = t.send(ctx, updates[:count], formats, chosen)
 		changed, updates = changed+more, updates[count:]
 	}
 	if failure := new(Error); changed > 0 && errors.As(err, &failure) {
@@ -250,11 +263,13 @@ func (t Table[T]) write(ctx context.Context, updates []*wire.KeyUpdate, options 
 }
 
 // send makes one request, and returns how many rows changed, and the first failure.
-func (t Table[T]) send(ctx context.Context, updates []*wire.KeyUpdate, chosen stateTerms) (changed int, err error) {
+func (t Table[T]) send(ctx context.Context, updates []*wire.KeyUpdate, formats map[string]*valueFormats, chosen stateTerms) (changed int, err error) {
 	prefix := t.entries.prefix
 	before := chosen.session.tokens(prefix.system)
+	declared := prefix.mesh.declaredFormats() // before the request, which may reconnect
+	missing := declared.missing(prefix.system, t.table, formats)
 	response, err := ask[wire.UpdateManyRequest, wire.UpdateManyResponse](ctx, prefix.mesh, "crdtmesh.v1.State/UpdateMany",
-		&wire.UpdateManyRequest{System: prefix.system, Updates: updates, Level: chosen.level, WithoutToken: chosen.session == nil})
+		&wire.UpdateManyRequest{System: prefix.system, Updates: updates, Level: chosen.level, WithoutToken: chosen.session == nil, Formats: missing})
 	if err != nil {
 		return 0, err
 	}
@@ -273,6 +288,9 @@ func (t Table[T]) send(ctx context.Context, updates []*wire.KeyUpdate, chosen st
 		} else if result.GetOutcome() == wire.Outcome_OUTCOME_UNKNOWN {
 			first.Outcome = Unknown
 		}
+	}
+	if err == nil {
+		declared.record(prefix.system, missing)
 	}
 	return changed, err
 }

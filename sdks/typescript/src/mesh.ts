@@ -132,6 +132,8 @@ export function connect(options: ConnectOptions = {}): Mesh {
 export class Mesh implements Transport {
   readonly timeoutMs: number
   readonly nodes: readonly Connection[]
+  /** For tables: the formats that the current connection has sent. */
+  readonly declared = new Map<string, Map<string, string>>()
   readonly #calls: Calls
   readonly #waiting = new Set<() => void>()
   #current: Connection | undefined
@@ -618,6 +620,7 @@ export class Mesh implements Transport {
     this.#schedule()
     const end = await stream.ended
     this.#stream = this.#current = undefined
+    this.declared.clear()
     this.#calls.streamLost((this.#replacement ? new NodeSilent() : end).message)
     return hasServed
   }

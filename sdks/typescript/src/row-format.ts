@@ -1,6 +1,7 @@
 /** Converts between the objects of a table and its stored rows, whose field names never change. */
 
 import { type MeshError, notApplied } from './errors.js'
+import { type FieldFormat, schemaOf } from './row-declarations.js'
 import { copyOf, type Value } from './values.js'
 
 /** A row by its stored names. */
@@ -18,6 +19,8 @@ export interface TableOptions<T> {
   storedAs?: { [K in keyof T]?: string }
   /** The stored names of the fields that the type no longer has. */
   dropped?: readonly string[]
+  /** The format of each field that holds decimals or times as text, so that all readers compare them by value. */
+  formats?: { [K in keyof T]?: FieldFormat }
 }
 
 export class RowFormat<T extends object> {
@@ -25,17 +28,20 @@ export class RowFormat<T extends object> {
   readonly key: string
   /** The stored names that are declared or dropped. */
   readonly known: readonly string[]
+  /** By stored name: the declared formats, and the JSON Schemas with these and the defaults. */
+  readonly formats = new Map<string, FieldFormat | undefined>()
+  readonly schemas = new Map<string, string>()
   readonly #storedNames = new Map<string, string>()
   readonly #defaults: Map<string, unknown>
 
   /** Throws a TypeError if the options do not describe a table. */
   constructor(
     private readonly label: string,
-    { of, key, storedAs = {}, dropped = [] }: TableOptions<T>,
+    { of, key, storedAs = {}, dropped = [], formats = {} }: TableOptions<T>,
   ) {
     this.#defaults = new Map(Object.entries(of ?? {}))
     const renamed = new Map(Object.entries(storedAs as Record<string, string>))
-    for (const name of [key ?? 'id', ...renamed.keys()]) {
+    for (const name of [key ?? 'id', ...renamed.keys(), ...Object.keys(formats)]) {
       if (!this.#defaults.has(name)) throw new TypeError(`${label}: the row in \`of\` has no field ${name}`)
     }
     for (const name of this.#defaults.keys()) this.#storedNames.set(name, renamed.get(name) ?? name)
@@ -43,6 +49,14 @@ export class RowFormat<T extends object> {
     this.known = [...this.#storedNames.values(), ...dropped].sort()
     if (new Set(this.known).size < this.known.length) {
       throw new TypeError(`${label}: a name is used twice in \`of\`, \`storedAs\` and \`dropped\``)
+    }
+    for (const [name, format] of Object.entries(formats as Record<string, FieldFormat | undefined>)) {
+      this.formats.set(this.#storedName(name), format)
+    }
+    for (const [name, stored] of this.#storedNames) {
+      const initial = stored === this.key ? undefined : (this.#defaults.get(name) ?? undefined)
+      const schema = schemaOf(name, this.formats.get(stored), initial)
+      if (schema) this.schemas.set(stored, schema)
     }
   }
 

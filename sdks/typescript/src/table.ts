@@ -3,6 +3,7 @@
 import { create, toBinary } from '@bufbuild/protobuf'
 import { Entries, listed } from './entries.js'
 import { failureOf, MeshError, notApplied } from './errors.js'
+import { isEqual } from './row-declarations.js'
 import { type Fields, RowFormat, type TableOptions } from './row-format.js'
 import { StateEntry, type StateOptions } from './state.js'
 import type { Transport } from './transport.js'
@@ -95,7 +96,7 @@ export class Table<T extends object> {
       const row = type === ROW_TYPE ? this.#rows.read(value) : undefined
       if (row === undefined) continue
       const fields = wanted.length ? this.#rows.stored(row) : {}
-      if (wanted.every(([name, each]) => identity(each) === identity(fields[name] ?? null))) yield row
+      if (wanted.every(([name, each]) => isEqual(this.#rows.formats.get(name), each, fields[name] ?? null))) yield row
     }
   }
 
@@ -123,6 +124,13 @@ export class Table<T extends object> {
     }
   }
 
+  #declared(): Map<string, string> {
+    const path = `${this.system}/${this.name}`
+    const declared = this.mesh.declared.get(path) ?? new Map<string, string>()
+    this.mesh.declared.set(path, declared)
+    return declared
+  }
+
   /** Sends updates until a request has a failure, and resolves to how many rows changed. */
   async #write(all: Iterable<KeyUpdate>, options: RowOptions): Promise<number> {
     const { system } = this
@@ -131,7 +139,12 @@ export class Table<T extends object> {
     try {
       for (const updates of batches(all)) {
         const before = options.session?.tokens(system) ?? []
-        const { results, tokens } = await this.mesh.ask(State.method.updateMany, { ...terms, updates }, options)
+        const declared = this.#declared() // before the request, which may reconnect
+        const missing = [...this.#rows.schemas].filter(([name, schema]) => declared.get(name) !== schema)
+        const formats = missing.length ? { formats: { table: this.name, fields: Object.fromEntries(missing) } } : {}
+        const request = { ...terms, ...formats, updates }
+        const { results, tokens } = await this.mesh.ask(State.method.updateMany, request, options)
+        if (results.some((result) => !result.code)) for (const [name, schema] of missing) declared.set(name, schema)
         for (const token of tokens) options.session?.saw(system, token, before, false)
         changed += results.filter((result) => result.changed).length
         const index = results.findIndex((result) => result.code)

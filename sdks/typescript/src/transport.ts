@@ -12,6 +12,11 @@ export interface Transport {
   readonly nodes: readonly Connection[]
   /** Set when the client has stopped connecting, with the reason. */
   readonly refusal: MeshError | undefined
+  /**
+   * By system and table, the schemas of fields that the current connection has sent. Another connection starts without
+   * any, because its node may have lost or ignored them.
+   */
+  readonly declared: Map<string, Map<string, string>>
   /** Returns the timeout of a call with these options, in milliseconds. */
   timeoutOf(options: { timeout?: number | undefined }): number
   /** Returns the connected node, and waits if there is none yet. */

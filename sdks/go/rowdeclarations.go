@@ -1,0 +1,205 @@
+package crdtmesh
+
+// This file finds the decimals and times of a table's rows. The cluster stores their formats, so that every reader
+// compares them by value.
+
+import (
+	"encoding/json"
+	"fmt"
+	"math/big"
+	"reflect"
+	"regexp"
+	"slices"
+	"sync"
+	"time"
+
+	"example.com/crdtmesh/internal/wire"
+)
+
+// FieldFormat says how readers compare the text of a table's field.
+type FieldFormat string
+
+const (
+	// DecimalFormat is for numbers such as "19.90".
+	DecimalFormat FieldFormat = "decimal"
+	// TimeFormat is for times in the format of RFC 3339.
+	TimeFormat FieldFormat = "time"
+	// TextFormat is for any other text. It cancels an earlier declaration.
+	TextFormat FieldFormat = "text"
+)
+
+// formatKeywords has the format of JSON Schema for each FieldFormat.
+var formatKeywords = map[FieldFormat]string{DecimalFormat: "decimal", TimeFormat: "date-time", TextFormat: "text"}
+
+var decimalText = regexp.MustCompile(`^-?((0|[1-9][0-9]*)(\.[0-9]*)?|\.[0-9]+)([eE][-+]?[0-9]{1,9})?$`)
+
+// valueFormats is the part of a JSON Schema that says where a value has decimals and times. Nil stands for none.
+type valueFormats struct {
+	Format     string                   `json:"format,omitempty"`
+	Properties map[string]*valueFormats `json:"properties,omitempty"`
+	Items      *valueFormats            `json:"items,omitempty"`
+	Entries    *valueFormats            `json:"additionalProperties,omitempty"`
+}
+
+// rowDeclarations has what a table knows about its fields before it sees a value, by their stored names.
+type rowDeclarations struct {
+	types map[string]reflect.Type
+	named map[string]string
+}
+
+func newRowDeclarations(rows rowFormat, formats map[string]FieldFormat) (rowDeclarations, error) {
+	d := rowDeclarations{types: map[string]reflect.Type{}, named: map[string]string{}}
+	for _, field := range jsonFields(rows.kind) {
+		d.types[rows.storedNames[field.key]] = field.Type
+	}
+	for _, name := range sortedKeys(formats) {
+		if rows.storedNames[name] == "" {
+			return d, rows.noField(name)
+		}
+		keyword, isKnown := formatKeywords[formats[name]]
+		if !isKnown {
+			return d, fmt.Errorf("expected decimal, time or text as the format of %s, got %.64q", name, formats[name])
+		}
+		d.named[rows.storedNames[name]] = keyword
+	}
+	return d, nil
+}
+
+// of returns the formats of the fields of some rows.
+func (d rowDeclarations) of(rows ...map[string]*wire.Data) map[string]*valueFormats {
+	found := map[string]*valueFormats{}
+	for _, fields := range rows {
+		for name, data := range fields {
+			if formats := found[name].with(d.types[name], data); formats != nil {
+				found[name] = formats
+			}
+		}
+	}
+	for name, keyword := range d.named {
+		found[name] = &valueFormats{Format: keyword}
+	}
+	return found
+}
+
+// with adds the decimals and times of an encoded value. It may modify f.
+func (f *valueFormats) with(kind reflect.Type, data *wire.Data) *valueFormats {
+	for kind.Kind() == reflect.Pointer {
+		kind = kind.Elem()
+	}
+	var found valueFormats
+	if f != nil {
+		found = *f
+	}
+	switch {
+	case data.GetText() != "" && found.Format == "":
+		found.Format = formatOfText(kind, data.GetText())
+	case kind.Kind() == reflect.Slice || kind.Kind() == reflect.Array:
+		for _, item := range data.GetList().GetItems() {
+			found.Items = found.Items.with(kind.Elem(), item)
+		}
+	case kind.Kind() == reflect.Map:
+		for _, item := range data.GetMap().GetEntries() {
+			found.Entries = found.Entries.with(kind.Elem(), item)
+		}
+	case kind.Kind() == reflect.Struct && data.GetMap() != nil:
+		for _, field := range jsonFields(kind) {
+			if part := found.Properties[field.key].with(field.Type, data.GetMap().GetEntries()[field.key]); part != nil {
+				if found.Properties == nil {
+					found.Properties = map[string]*valueFormats{}
+				}
+				found.Properties[field.key] = part
+			}
+		}
+	}
+	if found.Format == "" && found.Properties == nil && found.Items == nil && found.Entries == nil {
+		return nil
+	}
+	return new(found)
+}
+
+// formatOfText returns the format of a type that is no string, but is encoded as the text of a number or a time.
+func formatOfText(kind reflect.Type, text string) string {
+	// The text of bytes, such as a hash, may consist of digits by chance.
+	if slices.Contains([]reflect.Kind{reflect.String, reflect.Interface, reflect.Slice, reflect.Array}, kind.Kind()) {
+		return ""
+	}
+	if decimalText.MatchString(text) {
+		return formatKeywords[DecimalFormat]
+	}
+	if _, err := time.Parse(time.RFC3339, text); err == nil {
+		return formatKeywords[TimeFormat]
+	}
+	return ""
+}
+
+// equal reports whether two values are equal, with their decimals and times compared by value.
+func (f *valueFormats) equal(a, b *wire.Data) bool {
+	if isSame := identity(a) == identity(b); isSame || f == nil {
+		return isSame
+	}
+	switch {
+	case f.Format == formatKeywords[TimeFormat]:
+		first, firstErr := time.Parse(time.RFC3339, a.GetText())
+		second, secondErr := time.Parse(time.RFC3339, b.GetText())
+		return firstErr == nil && secondErr == nil && first.Equal(second)
+	case f.Format == formatKeywords[DecimalFormat]:
+		first, second := decimalOf(a.GetText()), decimalOf(b.GetText())
+		return first != nil && second != nil && first.Cmp(second) == 0
+	case a.GetList() != nil && b.GetList() != nil:
+		return slices.EqualFunc(a.GetList().GetItems(), b.GetList().GetItems(), f.Items.equal)
+	case a.GetMap() != nil && b.GetMap() != nil:
+		return f.equalEntries(a.GetMap().GetEntries(), b.GetMap().GetEntries())
+	}
+	return false
+}
+
+func (f *valueFormats) equalEntries(a, b map[string]*wire.Data) bool {
+	for key, item := range a {
+		part := f.Properties[key]
+		if part == nil {
+			part = f.Entries
+		}
+		if other, isThere := b[key]; !isThere || !part.equal(item, other) {
+			return false
+		}
+	}
+	return len(a) == len(b)
+}
+
+// decimalOf returns nil for a text that is no decimal.
+func decimalOf(text string) *big.Rat {
+	if !decimalText.MatchString(text) {
+		return nil
+	}
+	number, _ := new(big.Rat).SetString(text)
+	return number
+}
+
+// declaredField is a key of declaredFormats.
+type declaredField struct{ system, table, field string }
+
+// declaredFormats has the schema that one connection has sent for each field. Another connection starts without any,
+// because its node may have lost or ignored them.
+type declaredFormats struct{ schemas sync.Map }
+
+// missing returns the formats that the connection has yet to send, or nil.
+func (d *declaredFormats) missing(system, table string, formats map[string]*valueFormats) *wire.TableFormats {
+	fields := map[string]string{}
+	for name, each := range formats {
+		text, _ := json.Marshal(each) // it has only texts and maps
+		if sent, _ := d.schemas.Load(declaredField{system, table, name}); sent != string(text) {
+			fields[name] = string(text)
+		}
+	}
+	if len(fields) == 0 {
+		return nil
+	}
+	return &wire.TableFormats{Table: table, Fields: fields}
+}
+
+// record remembers formats that the node has stored.
+func (d *declaredFormats) record(system string, formats *wire.TableFormats) {
+	for name, text := range formats.GetFields() {
+		d.schemas.Store(declaredField{system, formats.GetTable(), name}, text)
+	}
+}
