@@ -251,3 +251,13 @@ async def test_script_dumps_and_restores_a_state_with_an_any_of_another_file(nod
         assert 500 == await client.invoke("lab", "order", "pay")
         await cli.crdtmesh("state", "update", "lab/order", "set", dump, endpoint=node.grpc)
         assert 500 == await client.invoke("lab", "order", "pay")
+
+
+@simulated(system, seeds=[1], count=1)
+async def test_table_with_codes_beside_numbers_is_queried_without_a_declaration(cluster):
+    client = cluster.client()
+    rows = [{"id": 1, "zip": "01067", "price": 2.1}, {"id": 2, "zip": "10115", "price": None}, {"id": 3, "zip": "8001"}]
+    await client.table("shop", "towns").insert_many(rows)
+    async with client.live("shop", parent="towns") as copy:
+        assert [{"id": 1}] == copy.sql("select id from towns where price > 2 and zip < '1' order by zip")
+        assert [{"last": "8001"}] == copy.sql("select max(zip) as last from towns where cast(zip as int) > 2000")

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 from crdtmesh.sdk.sql.query_operands import Comparison, Operands, Span
-from crdtmesh.sdk.sql.query_words import Words
+from crdtmesh.sdk.sql.query_words import BOUNDARIES, Words
 from crdtmesh.sdk.sql.row_table import RowTable
 from crdtmesh.sdk.sql.table import Table
 
@@ -21,6 +21,7 @@ _ARITHMETIC: Final = frozenset("+-*/%")
 _ORDERING_FUNCTIONS: Final = frozenset({"min", "max", "sum", "total", "avg", "round", "abs"})
 # The result of these does not depend on whether their argument fits its format.
 _SAFE_FUNCTIONS: Final = frozenset({"cast", "count", "length", "typeof"})
+_BEFORE_OPERAND: Final = BOUNDARIES | {"(", "case", "all"}
 _BEFORE_STAR: Final = frozenset({"select", "distinct", "all", ",", "."})
 
 
@@ -92,7 +93,11 @@ class _Query:
         for at, word in enumerate(words.all):
             if (word, words[at + 1]) == ("order", "by"):
                 yield from self._order_terms(at + 2)
-            elif (term := operands.operand_at(at)) and operands.operators(term) & _ARITHMETIC:
+            elif (
+                word in _BEFORE_OPERAND
+                and (term := operands.operand_at(at + 1))
+                and operands.operators(term) & _ARITHMETIC
+            ):
                 yield term
 
     def _order_terms(self, first: int) -> Iterator[Span]:
