@@ -68,6 +68,7 @@ class UpgradeWindow:
         self._has_reported_latch = self._gate.is_latched
         self._refused: set[str] = set()
         self._timer: asyncio.TimerHandle | None = None
+        self._gate.is_due = self._is_due
 
     def update(self) -> None:
         """Handles a change of the members or of their announcements."""
@@ -82,6 +83,7 @@ class UpgradeWindow:
     def close(self) -> None:
         """Cancels the pending check."""
         self._has_reported_latch = True
+        self._gate.is_due = None
         if self._timer is not None:
             self._timer.cancel()
 
@@ -134,9 +136,14 @@ class UpgradeWindow:
 
     def _latch_if_current(self) -> None:
         self._timer = None
-        if self._announcer.is_mesh_upgraded and self._engine.woken().standing.report().standing is Standing.CURRENT:
+        self._engine.woken()
+        if self._is_due():
             self._latch()
         self.update()
+
+    def _is_due(self) -> bool:
+        """Only reads, because the gate also asks within a write."""
+        return self._announcer.is_mesh_upgraded and self._engine.runtime.standing.report().standing is Standing.CURRENT
 
     def _latch(self) -> None:
         self._gate.latch()

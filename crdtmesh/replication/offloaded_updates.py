@@ -18,7 +18,7 @@ from typing import Any, Final, NamedTuple
 from crdtmesh.crdts.core.batches import mutate_all
 from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.crdts.core.dots import DOT_BITS, N_MAX
-from crdtmesh.crdts.core.mutation import LocalMutation
+from crdtmesh.crdts.core.mutation import LocalMutation, NewFormat
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import CrdtError
 from crdtmesh.crdts.yjs.text import Pieces
@@ -66,6 +66,7 @@ class OffloadedUpdate(OffloadedWork):
         event: the result; None before `work`, and if the update is invalid or has no effect.
         is_idle: True if the update has no effect.
         push: the body of a PUSH that contains the event.
+        new_format: the answer of the upgrade gate that the event assumes.
     """
 
     def __init__(
@@ -81,6 +82,8 @@ class OffloadedUpdate(OffloadedWork):
         self.shard, self.size_bytes = shard, size_bytes
         self.event: Event | None = None
         self.push, self.is_idle = b"", False
+        self.new_format = NewFormat()
+        self.new_format.is_allowed = shard.mutation.new_format.is_allowed
         self._update = update
         self._parts = [_capture(entry, operations, update.view) for entry, operations in parts]
         self._first = shard.mutation.next
@@ -104,6 +107,7 @@ class OffloadedUpdate(OffloadedWork):
             now_ms=self._wall_ms,
             keeps_deleted=self._keeps_deleted,
         )
+        mutation.new_format = self.new_format
         if self._predecessors is not None:  # a fold must be reported in the commit that has it, and not by a thread
             mutation.predecessors = self._predecessors._replace(on_fold=self._on_fold)
         try:

@@ -27,7 +27,8 @@ type TableOptions struct {
 	// StoredAs has the stored name of each renamed field. Stored names never change, because an offline node keeps
 	// writing them.
 	StoredAs map[string]string
-	// Dropped lists the stored names of the fields that the struct no longer has.
+	// Dropped lists the stored names of the fields that the struct no longer has. A nested one is named as in
+	// "address.gate_code".
 	Dropped []string
 	// Formats has the format of each string field that holds decimals or times, so that all readers compare them by
 	// value. A time.Time needs none, nor does a type that is encoded as the text of a number, unless it is in an any.

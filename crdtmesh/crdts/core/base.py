@@ -98,6 +98,10 @@ class Mutation(Protocol):
         """Returns a hybrid clock stamp that is greater than `after` and than the clock's time."""
         ...
 
+    def may_use_new_format(self) -> bool:
+        """Returns whether the delta may have a format that the previous release would misread."""
+        ...
+
 
 class DataType(Protocol[S]):
     """One replicated data type over stores of shape S. Instances are stateless; each module exports one."""

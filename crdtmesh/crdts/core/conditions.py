@@ -43,6 +43,10 @@ class Backdated:
         """Returns the least stamp that is greater than `after`."""
         return Stamp(OLDEST_TIME if after is None else after.time + 1, self.table.id_of(self.replica))
 
+    def may_use_new_format(self) -> bool:
+        """Returns whether the delta may have a format that the previous release would misread."""
+        return self.present.may_use_new_format()
+
 
 def part_of(data_type: Any, operation: Operation) -> bytes | None:
     """Returns the name of the one part that an operation changes, or None if it changes the whole entry."""

@@ -5,12 +5,15 @@ from __future__ import annotations
 import dataclasses
 import datetime as dt
 import decimal
+import functools
+import json
 import typing
 import uuid
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
+from crdtmesh.common.field_paths import declared_paths
 from crdtmesh.sdk.values.conversions import TEXT_FORMATS, json_value
 from crdtmesh.sdk.values.type_hints import (
     bound_field_types,
@@ -51,6 +54,20 @@ def state_schema(annotation: Any, *, requires_only_generated: bool = False) -> d
     """
     writer = _SchemaWriter(requires_only_generated)
     return writer.of(annotation, None) | {"$defs": writer.definitions}
+
+
+@functools.lru_cache(maxsize=256)
+def written_paths(annotation: Any) -> frozenset[str]:
+    """Returns the paths of a record's fields, as `crdts.maps.row_fields` reads them."""
+    writer = _SchemaWriter(requires_only_generated=False)
+    schema = writer.of(annotation, None) | {"$defs": writer.definitions}
+    for number, (record, _) in enumerate(writer._records):
+        kind, properties = class_of(record), writer.definitions[str(number)].get("properties", {})
+        for key in properties.keys() & getattr(kind, "__optional_keys__", ()):
+            properties[key] = {"anyOf": [properties[key], {"properties": {"": {}}}]}
+        if is_model(kind) and kind.model_config.get("extra") == "allow":  # it carries all other fields itself
+            properties["*"] = {}
+    return declared_paths(json.dumps(schema, default=repr))
 
 
 def generated_keys(annotation: Any) -> set[str]:

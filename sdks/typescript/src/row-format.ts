@@ -2,7 +2,7 @@
 
 import { type MeshError, notApplied } from './errors.js'
 import { type FieldFormat, schemaOf } from './row-declarations.js'
-import { copyOf, type Value } from './values.js'
+import { copyOf, identity, type Value } from './values.js'
 
 /** A row by its stored names. */
 export type Fields = Readonly<Record<string, Value>>
@@ -22,6 +22,12 @@ export interface TableOptions<T> {
   /** The format of each field that holds decimals or times as text, so that all readers compare them by value. */
   formats?: { [K in keyof T]?: FieldFormat }
 }
+
+/**
+ * The nested values with which each object was read or written. A copy such as `{ ...row }` shares them, so a change of
+ * one also changes the object that `save` gets as `was`.
+ */
+const remembered = new WeakMap<object, Map<string, string>>()
 
 export class RowFormat<T extends object> {
   /** The stored name of the key. */
@@ -86,7 +92,24 @@ export class RowFormat<T extends object> {
       if (!Object.hasOwn(stored, storedName)) return [name, copyOf(initial)]
       return [name, initial === undefined ? (stored[storedName] ?? undefined) : stored[storedName]]
     })
-    return Object.fromEntries(fields) as T
+    const row = Object.fromEntries(fields) as T
+    this.remember(row)
+    return row
+  }
+
+  /** Records the nested values of an object that is read or written. `saved` is a copy from before the write. */
+  remember(row: T, saved: T = row): void {
+    const nested = Object.entries(saved).filter(([, value]) => typeof value === 'object' && value !== null)
+    if (nested.length) remembered.set(row, new Map(nested.map(([name, value]) => [name, identity(value)])))
+  }
+
+  /** Returns the nested values of `row` that differ from those with which `was` was read or written. */
+  changedInPlace(row: T, was: T): Fields {
+    const old = remembered.get(was)
+    const changed = Object.entries(row).filter(
+      ([name, value]) => old?.has(name) && old.get(name) !== identity(value ?? null),
+    )
+    return this.some(Object.fromEntries(changed) as Partial<T>)
   }
 
   invalid(problem: string): MeshError {

@@ -7,7 +7,7 @@ import { isEqual } from './row-declarations.js'
 import { type Fields, RowFormat, type TableOptions } from './row-format.js'
 import { StateEntry, type StateOptions } from './state.js'
 import type { Transport } from './transport.js'
-import { identity, toData, type Value } from './values.js'
+import { copyOf, identity, toData, type Value } from './values.js'
 import { type KeyUpdate, KeyUpdateSchema, State } from './wire/crdtmesh/v1/state_pb.js'
 import { Level, Outcome } from './wire/crdtmesh/v1/values_pb.js'
 
@@ -57,6 +57,7 @@ export class Table<T extends object> {
       const { key } = this.#entry(fields[this.#rows.key])
       if (updates.has(key)) throw this.#rows.invalid(`two rows have the key ${fields[this.#rows.key]}`)
       updates.set(key, this.#change(key, 'insert', [fields, this.#rows.known, options.ifExists ?? 'refuse']))
+      this.#rows.remember(row)
     }
     return this.#write(updates.values(), options)
   }
@@ -68,14 +69,17 @@ export class Table<T extends object> {
 
   /**
    * Writes the fields in which `row` differs from `was`, so that edits which arrived since that read survive. The two
-   * must not share an array or object that was changed. Rejects if the node has no such row.
+   * may share an array or object, if a table has read or written `was`. Rejects if the node has no such row.
    */
   async save(row: T, { was, ...options }: RowOptions & { was: T }): Promise<void> {
     if (row === was) throw this.#rows.invalid('was: expected the row as it was read; change a copy of it')
     const old = this.#rows.stored(was)
     const fields = Object.entries(this.#rows.stored(row))
     const changed = fields.filter(([name, value]) => identity(value) !== identity(old[name] ?? null))
-    await this.#edit(old[this.#rows.key], Object.fromEntries(changed), options)
+    const edits = { ...Object.fromEntries(changed), ...this.#rows.changedInPlace(row, was) }
+    const saved = copyOf(row)
+    await this.#edit(old[this.#rows.key], edits, options)
+    this.#rows.remember(row, saved)
   }
 
   /** Resolves to the row with a key, or `undefined`. */

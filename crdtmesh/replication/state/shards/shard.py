@@ -30,7 +30,7 @@ invariants together.
 """
 
 from bisect import bisect_right
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import chain
 from typing import Any, Final
 
@@ -73,6 +73,10 @@ Ready = tuple[Any, Touched]
 
 NO_ROWS: Final = NamedRows()
 NOTHING_READY: Final[Mapping[EntryName, Ready]] = frozendict()
+
+
+def _without_gate() -> bool:
+    return True
 
 
 class Shard:
@@ -158,10 +162,17 @@ class Shard:
 
     # --- local updates
 
-    def update(self, entry: Entry, operations: Sequence[Operation], wall_ms: int) -> tuple[Event, Touched] | None:
+    def update(
+        self,
+        entry: Entry,
+        operations: Sequence[Operation],
+        wall_ms: int,
+        begin_new_format: Callable[[], bool] = _without_gate,
+    ) -> tuple[Event, Touched] | None:
         """Applies operations to an entry.
 
         If an actor's turn has a snapshot of the entry, they are computed against the snapshot, and change both.
+        `begin_new_format` is the upgrade gate. It is asked only about an update that is made.
 
         Returns:
             The event and the parts of the entry that it changed, or None if no operation had an effect.
@@ -171,6 +182,7 @@ class Shard:
         """
         mutation = self.mutation
         mutation.wall_ms = wall_ms
+        mutation.new_format.is_asked = False
         first = mutation.next
         snapshot = entry.open_snapshot
         seen = entry.store if snapshot is None else snapshot.store
@@ -186,6 +198,9 @@ class Shard:
             raise
         if delta is None:
             return None
+        if not mutation.new_format.confirm(begin_new_format):
+            mutation.next = first
+            return self.update(entry, operations, wall_ms, begin_new_format)
         if snapshot is not None and snapshot.own_store is not None:
             snapshot.own_store, _ = entry.data_type.absorb(snapshot.own_store, self.known, delta)
         event = Event(first, mutation.next - 1, (KeyDelta(entry.name, entry.data_type, delta),))
@@ -207,13 +222,19 @@ class Shard:
         return event, touched
 
     def update_all(
-        self, parts: Sequence[tuple[Entry, Sequence[Operation]]], wall_ms: int, *, view: Snapshot | None = None
+        self,
+        parts: Sequence[tuple[Entry, Sequence[Operation]]],
+        wall_ms: int,
+        *,
+        view: Snapshot | None = None,
+        begin_new_format: Callable[[], bool] = _without_gate,
     ) -> tuple[Event, list[Change]] | None:
         """Applies operations to several entries as one event.
 
         Args:
             parts: distinct entries with their operations. Each operation sees the result of the previous operation.
             view: an open snapshot of one of the entries, against which that entry's operations are computed.
+            begin_new_format: as in `update`.
 
         Returns:
             The event and the entries that it changed, or None if no operation had an effect.
@@ -223,6 +244,7 @@ class Shard:
         """
         mutation = self.mutation
         mutation.wall_ms = wall_ms
+        mutation.new_format.is_asked = False
         first = mutation.next
         found: list[KeyDelta] = []
         changed: list[Entry] = []
@@ -239,6 +261,9 @@ class Shard:
             raise
         if not found:
             return None
+        if not mutation.new_format.confirm(begin_new_format):
+            mutation.next = first
+            return self.update_all(parts, wall_ms, view=view, begin_new_format=begin_new_format)
         event = Event(first, mutation.next - 1, tuple(found))
         if view is not None and view.own_store is not None:
             for part in found:

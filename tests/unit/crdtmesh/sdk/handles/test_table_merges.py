@@ -71,13 +71,13 @@ async def test_insertion_of_an_equal_row_undoes_no_concurrent_deletion(cluster):
 
 
 @simulated(idle, seeds=[1])
-async def test_old_edit_changes_only_its_field_of_a_recreated_row(cluster):
+async def test_recreated_row_gets_no_edit_of_the_deleted_one(cluster):
     office, field = await apart(cluster)
     await office.delete("t7")
     await office.insert(Tree("t7", "Gala", 1))
     await cluster.advance(5)
     await field.update("t7", note="canker")
-    assert Tree("t7", "Gala", 1, "canker") == await healed(cluster)
+    assert Tree("t7", "Gala", 1) == await healed(cluster)
 
 
 @simulated(idle, seeds=[1])
