@@ -12,6 +12,7 @@ from crdtmesh.persistence.node_files import PEERS
 from crdtmesh.sdk.client.client import Client
 from crdtmesh.sdk.client.cluster import NodeStatus
 from crdtmesh.trial.local_node import LocalNode
+from tests.e2e.cli import eventually
 
 
 async def status(node: LocalNode, *, digests: bool = False) -> NodeStatus:
@@ -46,6 +47,18 @@ async def digests(nodes: list[LocalNode]) -> set[str]:
         systems = {item.system: item.digest for item in (await status(node, digests=True)).systems}
         found.add(systems.get("test", "no such system"))
     return found
+
+
+async def logged(text: str, *nodes: LocalNode) -> int:
+    """Waits until one of these nodes has logged a text, and returns how often they have; 0 after the timeout.
+
+    A thread writes the log, so a line can appear after the reply to the request that caused it.
+    """
+
+    async def count() -> int:
+        return sum(node.log_path.read_text().count(text) for node in nodes)
+
+    return await eventually(count)
 
 
 async def have_ended(processes: list[psutil.Process]) -> bool:

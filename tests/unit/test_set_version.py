@@ -29,20 +29,20 @@ def test_all_files_have_the_version_of_the_python_package(checkout):
 
 
 def test_new_version_reaches_every_file(checkout):
-    set_version(checkout, "2.34.56")
+    set_version(checkout, "3.34.56")
 
     assert FILES == changed(checkout)
-    assert 2 == (checkout / "sdks/typescript/package-lock.json").read_text().count("2.34.56")
+    assert 2 == (checkout / "sdks/typescript/package-lock.json").read_text().count("3.34.56")
 
 
 def test_go_module_stays_at_v1(checkout):
-    set_version(checkout, "2.34.56")
+    set_version(checkout, "3.34.56")
 
-    assert "crdtmesh v1.35.56\n" in (checkout / "crdtmesh/cli/actors/project/go/go.mod.in").read_text()
-    assert "crdtmesh@v1.35.56 " in (checkout / "docs/guides/languages.md").read_text()
+    assert "crdtmesh v1.36.56\n" in (checkout / "crdtmesh/cli/actors/project/go/go.mod.in").read_text()
+    assert "crdtmesh@v1.36.56 " in (checkout / "docs/guides/languages.md").read_text()
 
 
-@pytest.mark.parametrize(("version", "cause"), [("v2", r"such as 2\.3\.4"), ("3.0.0", "Go module")])
+@pytest.mark.parametrize(("version", "cause"), [("v2", r"such as 2\.3\.4"), ("4.0.0", "Go module")])
 def test_refused_version_changes_nothing(checkout, version, cause):
     with pytest.raises(ValueError, match=cause):
         set_version(checkout, version)

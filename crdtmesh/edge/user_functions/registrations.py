@@ -49,7 +49,7 @@ class Registrations:
             return {}
         try:
             document = json.loads(data)
-            if "hosts" not in document:  # earlier releases wrote only the hosts
+            if "hosts" not in document:  # stored data: earlier releases wrote only the hosts
                 document = {"hosts": document, "remote": []}
             self._by_authority = {
                 authority: {system: _decode(encoded) for system, encoded in systems.items()}

@@ -14,7 +14,7 @@ from crdtmesh.node.actors.command_host import CommandHost
 from crdtmesh.sdk import CallError, Client
 from tests.e2e.calls.releases_helpers import get, warning
 from tests.e2e.cli import eventually
-from tests.e2e.watch import have_ended, status
+from tests.e2e.watch import have_ended, logged, status
 
 ACTORS = """
 import asyncio, contextlib, os
@@ -153,7 +153,7 @@ async def test_host_that_vanishes_is_reported_until_its_actors_return(nodes, hos
     await run_host_until(signal.SIGTERM)
     assert not await warning(node, "vanished")
     assert "crdtmesh_vanished_hosts 0" in await metrics(node)
-    assert 1 == node.log_path.read_text().count("host.vanished")
+    assert 1 == await logged("host.vanished", node)
 
 
 async def test_command_that_makes_its_output_non_blocking_leaves_the_log_pipe_blocking(tmp_path):
@@ -197,4 +197,4 @@ async def test_blocked_host_is_restarted_only_after_the_deadline_of_its_turn(nod
 
     assert await eventually(has_restarted)
     assert first != await pid_of(node, "desk")
-    assert "in block" in node.log_path.read_text()
+    assert await logged("in block", node)

@@ -14,7 +14,7 @@ from crdtmesh.sdk.errors import CallError, HostLost, NoHost, PeerLost
 from crdtmesh.trial.local_node import LocalNode
 from tests.e2e.cli import eventually
 from tests.e2e.conftest import Nodes, Trio, hosted, linked, start_trio
-from tests.e2e.watch import digests, member_states, start_ids, status, value
+from tests.e2e.watch import digests, logged, member_states, start_ids, status, value
 from tests.waits import HANG_S
 
 
@@ -38,12 +38,13 @@ async def test_a_host_that_dies_in_a_call_leaves_its_outcome_unknown_and_is_star
         assert "unknown" == died.value.outcome
         assert await eventually(lambda: _answers(client))
         assert 3 == await client.invoke("test", "count", "value")
-    assert "host.ended" in node.log_path.read_text()
+    assert await logged("host.ended", node)
 
 
 async def test_frozen_host_is_disconnected_and_can_reconnect(nodes: Nodes) -> None:
     node = await nodes.start("a", actors=True)
     assert await eventually(lambda: hosted([node]))
+    assert await logged("host.started", node)
     started = next(line for line in node.log_path.read_text().splitlines() if "host.started" in line)
     host = json.loads(started)["pid"]
 
@@ -77,7 +78,7 @@ async def test_killed_node_recovers_the_rights_of_its_earlier_run(trio: Trio) ->
 
     async with Client(trio.c.grpc) as client:
         assert await eventually(is_spent, timeout_s=HANG_S)
-    assert "rights.taken_back" in trio.c.log_path.read_text()
+    assert await logged("rights.taken_back", trio.c)
 
 
 async def test_a_killed_node_comes_back_with_all_it_acknowledged(trio: Trio) -> None:

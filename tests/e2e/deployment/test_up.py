@@ -15,6 +15,7 @@ from crdtmesh.sdk.client.client import Client
 from crdtmesh.trial.local_node import LocalNode
 from tests.e2e.cli import crdtmesh, eventually
 from tests.e2e.conftest import Nodes
+from tests.e2e.watch import logged
 
 
 @pytest.mark.parametrize(
@@ -114,7 +115,7 @@ async def test_insecure_mode_is_logged_at_each_start(tmp_path: Path) -> None:
         await node.stop()
 
     assert any("--insecure" in warning for warning in status["warnings"])
-    assert "--insecure" in node.log_path.read_text()
+    assert await logged("--insecure", node)
 
 
 async def test_second_node_is_offered_an_address_with_free_ports(tmp_path: Path) -> None:

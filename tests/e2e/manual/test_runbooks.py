@@ -22,7 +22,7 @@ from tests.e2e.cli import eventually
 from tests.e2e.conftest import Nodes, linked
 from tests.e2e.disks import full_disk, is_ready, is_unready, needs_linux
 from tests.e2e.shop import NAMES, Shop, add, are_the_voters, has, items, warns
-from tests.e2e.watch import status
+from tests.e2e.watch import logged, status
 
 PAGE = (Path(__file__).parents[3] / "docs/operations/runbooks.md").read_text()
 
@@ -224,7 +224,7 @@ async def test_expired_nodes_serve_and_rejoin_and_an_ageing_node_renews_itself(n
     assert await add(shop.till, "isolated")
     assert await warns(shop.till, "crdtmesh invite till")
     assert await eventually(lambda: warns(shop.stock, "can't be renewed automatically"))
-    assert "identity.needs_attention" in shop.stock.log_path.read_text()
+    assert await logged("identity.needs_attention", shop.stock)
     assert not await has(shop.stock, "isolated")
 
     await follow(shop, "An expired certificate")

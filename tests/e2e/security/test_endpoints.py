@@ -19,7 +19,7 @@ from crdtmesh.wire.gen.spawn.actors import actor_pb2, protocol_pb2
 from tests.e2e.cli import crdtmesh, eventually
 from tests.e2e.conftest import Nodes, hosted
 from tests.e2e.security.endpoints_helpers import Guarded
-from tests.e2e.watch import status
+from tests.e2e.watch import logged, status
 
 
 @pytest.fixture
@@ -68,7 +68,7 @@ async def test_token_authenticates_and_its_role_authorizes(guarded: Guarded) -> 
     assert 1 == local["hosts"]
     assert 1 <= local["counters"]["access.refused.unauthenticated"]
     assert 1 <= local["counters"]["access.refused.role"]
-    assert "access.refused" in node.log_path.read_text()
+    assert await logged("access.refused", node)
 
     await guarded.admin("tokens", "revoke", "the-reader")
 
@@ -332,5 +332,5 @@ async def test_policies_limit_calls_and_are_read_again(nodes: Nodes) -> None:
     (folder / "one.policy").write_text("type: maybe\n")
     await asyncio.sleep(3)
     assert await let()  # an invalid policy changes nothing
-    assert "identity.not_reloaded" in node.log_path.read_text()
+    assert await logged("identity.not_reloaded", node)
     assert json.loads((await crdtmesh("status", "--format", "json", endpoint=node.grpc)).out)["state"] == "ready"

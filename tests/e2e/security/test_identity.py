@@ -15,7 +15,7 @@ from crdtmesh.sdk import Client
 from crdtmesh.trial.local_node import LocalNode
 from tests.e2e.cli import crdtmesh, eventually
 from tests.e2e.conftest import Nodes, linked
-from tests.e2e.watch import status
+from tests.e2e.watch import logged, status
 
 
 class Identities:
@@ -110,7 +110,7 @@ async def test_node_with_wrong_credentials_never_joins(nodes: Nodes, identities:
 
     await _stays_out(a, b)
     if wrong == "authority":
-        assert "certificate of this cluster's authority expected" in a.log_path.read_text() + b.log_path.read_text()
+        assert await logged("certificate of this cluster's authority expected", a, b)
     if wrong in ("gossip key", "no identity"):
         counters = (await status(a)).counters
         assert 1 <= sum(count for name, count in counters.items() if name.startswith("gossip.rejected."))

@@ -12,7 +12,7 @@ from crdtmesh.sdk.client.client import Client
 from crdtmesh.sdk.client.watch import WatchEvent
 from tests.e2e.cli import crdtmesh, eventually
 from tests.e2e.conftest import Nodes, linked
-from tests.e2e.watch import status
+from tests.e2e.watch import logged, status
 
 
 async def test_entry_expires_on_every_node_unless_it_is_touched(nodes: Nodes) -> None:
@@ -96,7 +96,7 @@ async def test_status_and_log_say_that_a_host_without_the_ttl_has_stopped_the_ex
 
     (warning,) = await eventually(warnings)
     assert "each instance expires again from its next change" in warning
-    assert "actor.expiry_stopped" in node.log_path.read_text()
+    assert await logged("actor.expiry_stopped", node)
 
 
 async def _until_deleted(events: AsyncIterator[WatchEvent]) -> WatchEvent:

@@ -1,5 +1,7 @@
 """Migrates projection offsets from older releases, which keyed them by a hash of the method name.
 
+stored data: any store may still have such offsets, so this module stays.
+
 Offsets are now keyed by *track*, a handler's permanent name (`projections.tracks`). The track takes the old method name
 if that is known: the method was not renamed, `was=` states the name, or a host on another node still uses it. If the
 method was renamed during the upgrade, the old name is lost. Its offsets are then recognised by the generation (the

@@ -364,7 +364,7 @@ class ProjectionSources:
     def _legacy_name(self, owned: OwnedProjection, offsets: StoredOffsets, follow: Follow) -> tuple[str, bool]:
         """Chooses the name for a handler's offsets, in a projection that is new or that an older release created.
 
-        Older releases stored offsets under the method's name, which may have changed since. Returns the name, and
+        stored data: older releases used the method's name, which may have changed since. Returns the name, and
         whether it is certain to be the right one.
         """
         definition = owned.definition
@@ -379,8 +379,10 @@ class ProjectionSources:
     def _adopt_start_times(self, actor: ActorAddress, tracks: Sequence[Track]) -> None:
         """Restores the start times of handlers that may have been renamed during an upgrade.
 
-        A handler gets only the events after its start time. Older releases stored that time under the method's name, so
-        a rename orphans it. Each such handler gets the earliest orphaned start time.
+        A handler gets only the events after its start time.
+
+        stored data: older releases kept that time under the method's name, so a rename orphans it. Each such handler
+        gets the earliest orphaned start time.
         """
         heirs = [track for track in tracks if track.adopted_ms and not track.follow.from_start]
         since_ms = StoredOffsets(self._replica, actor).orphaned_since_ms(tracks) if heirs else None

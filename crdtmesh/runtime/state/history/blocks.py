@@ -57,7 +57,7 @@ BLOCK_TYPE: Final = "FWWRegister"
 _UNPACKED_BYTES_MAX: Final = 64 * 1024 * 1024
 
 
-# The first byte of zlib data. It distinguishes compressed events from the uncompressed events of earlier releases.
+# stored data: the first byte of zlib data tells compressed events from the uncompressed ones of earlier releases.
 # These start with a timestamp, and no real timestamp is encoded as this byte.
 _COMPRESSED: Final = b"x"
 
@@ -167,8 +167,8 @@ def archive_changes(
             events = b"".join([part_of(waiting.pop(number)) for number in numbers])
             own.append((block_key(state, tail.life, block), [Operation("set", (packed(events),))]))
     if sum(map(len, waiting.values())) > SHARED_BYTES_MAX:
-        # An earlier release may have left up to 4 MiB of events in the unfinished block's entry, more than one write
-        # can copy. These events are therefore moved out over several writes.
+        # stored data: an earlier release may have left up to 4 MiB of events in the unfinished block's entry, more than
+        # one write can copy. These events are therefore moved out over several writes.
         copied_bytes = 0
         for number in sorted(waiting):
             if number in new or copied_bytes < SHARED_BYTES_MAX:
