@@ -12,11 +12,12 @@ from crdtmesh.node.remote import connection, stream
 from crdtmesh.node.remote.batches import Origin
 from crdtmesh.node.remote.credentials import CredentialFiles
 from crdtmesh.sdk.errors import NotTrusted
-from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, actors_pb2_grpc, cluster_pb2, cluster_pb2_grpc
+from crdtmesh.version import __version__
+from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, actors_pb2_grpc
 from crdtmesh.wire.slow_lines import ACCEPTS_PARTS, PART_BYTES, in_parts
 
 
-class HungNode(actors_pb2_grpc.ActorsServicer, cluster_pb2_grpc.ClusterServicer):
+class HungNode(actors_pb2_grpc.ActorsServicer):
     """Hangs once a stream is open."""
 
     is_hung = False
@@ -25,13 +26,10 @@ class HungNode(actors_pb2_grpc.ActorsServicer, cluster_pb2_grpc.ClusterServicer)
         self.is_hung = True
         await asyncio.Event().wait()
 
-    async def Members(self, request: object, context: object) -> cluster_pb2.MembersResponse:  # noqa: N802
-        return cluster_pb2.MembersResponse()
-
     async def Probe(self, request: object, context: object) -> actors_pb2.ProbeResponse:  # noqa: N802
         if self.is_hung:
             await asyncio.Event().wait()
-        return actors_pb2.ProbeResponse()
+        return actors_pb2.ProbeResponse(version=__version__)
 
 
 class CongestedNode(HungNode):
@@ -57,7 +55,6 @@ async def test_stream_to_a_hung_node_is_given_up_once_nothing_arrives(
     node = kind()
     server = grpc.aio.server()
     actors_pb2_grpc.add_ActorsServicer_to_server(node, server)
-    cluster_pb2_grpc.add_ClusterServicer_to_server(node, server)
     address = f"127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}"
     await server.start()
     reasons: asyncio.Queue[str] = asyncio.Queue()
@@ -97,7 +94,7 @@ class ProbedNode(HungNode):
         await asyncio.Event().wait()
 
     async def Probe(self, request: object, context: object) -> actors_pb2.ProbeResponse:  # noqa: N802
-        return actors_pb2.ProbeResponse(problem=self.problem)
+        return actors_pb2.ProbeResponse(problem=self.problem, version=__version__)
 
 
 async def test_node_without_a_majority_is_left_only_for_a_node_that_has_one(
@@ -108,7 +105,6 @@ async def test_node_without_a_majority_is_left_only_for_a_node_that_has_one(
     servers, addresses = [grpc.aio.server() for _ in nodes], []
     for node, server in zip(nodes, servers, strict=True):
         actors_pb2_grpc.add_ActorsServicer_to_server(node, server)
-        cluster_pb2_grpc.add_ClusterServicer_to_server(node, server)
         addresses.append(f"127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}")
         await server.start()
     engine = Mock()

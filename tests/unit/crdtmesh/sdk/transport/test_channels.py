@@ -12,6 +12,8 @@ from grpc_health.v1 import health_pb2, health_pb2_grpc
 from crdtmesh.sdk.transport import heartbeats
 from crdtmesh.sdk.transport.connect_failures import UnresolvedName
 from crdtmesh.sdk.transport.connection import close_channel, open_channel
+from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2_grpc
+from tests.unit.crdtmesh.sdk.transport.fake_servers import CurrentActors
 
 
 class StuckHealth(health_pb2_grpc.HealthServicer):
@@ -30,6 +32,7 @@ class StuckHealth(health_pb2_grpc.HealthServicer):
 async def node():
     health, server = StuckHealth(), grpc.aio.server()
     health_pb2_grpc.add_HealthServicer_to_server(health, server)
+    actors_pb2_grpc.add_ActorsServicer_to_server(CurrentActors(), server)
     health.port = server.add_insecure_port("127.0.0.1:0")
     await server.start()
     yield health

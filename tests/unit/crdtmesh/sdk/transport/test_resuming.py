@@ -19,9 +19,10 @@ from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, actors_pb2_grpc
 from crdtmesh.wire.gen.spawn.actors import protocol_pb2
 from crdtmesh.wire.tags import ON_CANCEL_METADATA, ON_OPEN_METADATA
 from tests.unit.crdtmesh.sdk.conftest import Node
+from tests.unit.crdtmesh.sdk.transport.fake_servers import CurrentActors
 
 
-class Watched(actors_pb2_grpc.ActorsServicer):
+class Watched(CurrentActors):
     """Ends successive streams with the given error codes, and keeps the last stream open."""
 
     def __init__(self, *codes: str) -> None:
