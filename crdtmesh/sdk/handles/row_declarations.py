@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import dataclasses
 import datetime as dt
 import functools
 import json
@@ -48,11 +47,7 @@ class RowDeclarations:
     @functools.cached_property
     def schemas(self) -> dict[str, Schema]:
         """What is known without a value. A class has a schema for each of its fields, which may be empty."""
-        found: dict[str, Schema] = {}
-        if self._rows.renamed:
-            schema = state_schema(self._rows.of)
-            fields = _inlined(schema, schema["$defs"], ()).get("properties", {})
-            found = {stored: merged({}, fields.get(name, {})) for name, stored in self._rows.renamed.items()}
+        found = _class_schemas(self._rows.of, tuple(self._rows.renamed.items())) if self._rows.renamed else {}
         return found | {name: merged(found.get(name, {}), schema) for name, schema in self._named.items()}
 
     @functools.cached_property
@@ -87,14 +82,19 @@ class RowDeclarations:
         return _KEYS.get(str(declared))
 
 
+@functools.lru_cache(256)  # handles are often made for one request
+def _class_schemas(of: Any, renamed: tuple[tuple[str, str], ...]) -> dict[str, Schema]:
+    schema = state_schema(of)
+    fields = _inlined(schema, schema["$defs"], ()).get("properties", {})
+    return {stored: merged({}, fields.get(name, {})) for name, stored in renamed}
+
+
 def _members(value: Any) -> Mapping[Any, Any]:
+    if hasattr(value, "__dataclass_fields__"):
+        return {name: getattr(value, name, None) for name in value.__dataclass_fields__}
     if isinstance(value, Mapping):
         return value
-    if is_model(type(value)):
-        return dict(value)
-    if dataclasses.is_dataclass(value):
-        return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
-    return {}
+    return dict(value) if is_model(type(value)) else {}
 
 
 def _schema_of(value: Any) -> Schema:

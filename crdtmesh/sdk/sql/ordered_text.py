@@ -31,18 +31,20 @@ def refuse_ordered_text(words: Words, read: Mapping[Table, set[str]], values: Ma
     if not columns:
         return
     query = _Query(words)
-    beside_numbers = set(query.names_beside_numbers(values))
+    beside_numbers = sorted(set(query.beside_numbers(values)))
     for table, column in columns:
         if (misfit := table.misfit(column)) and query.orders(column.lower()):
             raise sqlite3.OperationalError(
                 f"{misfit}, so the column can't be ordered or added; correct the row, use CAST, or declare the "
                 "field as text with crdtmesh table formats"
             )
-        if column.lower() in beside_numbers and table.has_undeclared_text(column):
-            raise sqlite3.OperationalError(
-                f"{table.name}.{column} has text, but is compared with a number; use CAST, or declare the field as "
-                "decimal with crdtmesh table formats"
-            )
+        for path in (path for name, path in beside_numbers if name == column.lower()):
+            if table.has_undeclared_text(column, path):
+                field = f"{column} ->> {path}" if path else column
+                remedy = "write it as a decimal" if path else "declare the field as decimal with crdtmesh table formats"
+                raise sqlite3.OperationalError(
+                    f"{table.name}.{field} has text, but is compared with a number; use CAST, or {remedy}"
+                )
 
 
 class _Query:
@@ -54,13 +56,21 @@ class _Query:
         has_ranges = not _RANGES.isdisjoint(words.all)
         self._ranges = list(filter(self._is_range, self._operands.comparisons())) if has_ranges else []
 
-    def names_beside_numbers(self, values: Mapping[int, Any]) -> Iterator[str]:
-        """Yields the name of each column that a range compares directly with a numeric constant or parameter."""
+    def beside_numbers(self, values: Mapping[int, Any]) -> Iterator[tuple[str, str]]:
+        """Yields each column that a range compares directly with a numeric constant or parameter.
+
+        It comes with the literal of a JSON path if the operand is a part of the column, and otherwise with "".
+        """
+        words, bare = self._words, self._operands.bare
         for operand, others, _ in self._ranges:
             for one, other in (pair for each in others for pair in ((operand, each), (each, operand))):
-                first, last = self._operands.bare(one)
-                if self._words.start(last) == first and self._is_number(self._operands.bare(other), values):
-                    yield self._words.name(last)
+                first, last = bare(one)
+                if words[first] == "json_extract" and words[last - 2] == ",":
+                    first, last = first + 2, last - 1
+                has_path = last > first and words[last - 1] in ("->>", ",") and words[last].startswith("'")
+                column = last - 2 * has_path
+                if words.start(column) == first and self._is_number(bare(other), values):
+                    yield words.name(column), words.matches[last][0] if has_path else ""
 
     def orders(self, name: str) -> bool:
         """Whether the query orders or adds a column, also under an alias or by its position."""

@@ -58,12 +58,17 @@ class RowTable(Table):
                 return f"{self.name}.{column} has {value!r:.64} in the row {key!r:.64}, which is no {kinds}"
         return ""
 
-    def has_undeclared_text(self, column: str) -> bool:
-        """Whether a column has text, but is not declared to have decimals or times."""
-        fields = [field for field in self._had_text if self.columns.get(field) == column]
-        if not fields or self._kinds[fields[0]] in _FITS:
+    def has_undeclared_text(self, column: str, path: str = "") -> bool:
+        """Whether a column has text that is no declared decimal or time. `path` is SQL for a part of its JSON.
+
+        A query that reads a declared decimal within JSON runs on numbers, so any text there is undeclared.
+        """
+        cell = quoted(column)
+        if path:
+            cell = f"CASE WHEN json_valid({cell}) THEN {cell} ->> {path} END"
+        elif not any(self.columns.get(each) == column and self._kinds[each] not in _FITS for each in self._had_text):
             return False
-        query = f"SELECT 1 FROM {quoted(self.name)} WHERE typeof({quoted(column)}) = 'text' LIMIT 1"  # noqa: S608
+        query = f"SELECT 1 FROM {quoted(self.name)} WHERE typeof({cell}) = 'text' LIMIT 1"  # noqa: S608
         return bool(self._database.execute(query).fetchall())
 
     def warnings(self) -> list[str]:
@@ -100,8 +105,10 @@ class RowTable(Table):
                 self._typed[field] = self._typed_shapes(field)
             for kind, shape in self._typed[field] if value is not None else ():
                 misfits: list[Any] = []
-                if isinstance(value, str) or shape.kind != kind:
+                if shape.kind != kind:
                     value = changed[field] = converted(value, [shape], kind, partial(self._fitted, kind, misfits))  # noqa: PLW2901
+                elif isinstance(value, str):
+                    changed[field] = self._fitted(kind, misfits, value)
                 elif kind == DECIMAL and type(value) in (int, float) and math.isfinite(value):
                     changed[field] = repr(value)  # SQLite would keep only 15 digits
                 else:

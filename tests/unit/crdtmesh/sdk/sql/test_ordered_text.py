@@ -108,6 +108,17 @@ def test_undeclared_text_is_not_ordered_against_a_number(condition):
         assert 2 == len(found(tables, f"select {condition} from t", *parameters))
 
 
+@pytest.mark.parametrize("part", ["x ->> 'Tip'", "t.x ->> '$.Tip'", "json_extract(x, '$.Tip')"])
+def test_text_within_json_is_ordered_against_a_number_only_if_it_is_declared(part):
+    query, values = f"select id from t where {part} > 10", [{"Tip": "2.10"}, {"Tip": 11, "other": "a"}]
+    with tables_with({}, *values) as tables, pytest.raises(sqlite3.OperationalError, match="Tip' has text"):
+        found(tables, query)
+    with tables_with({}, None, values[1]) as tables:
+        assert [1] == found(tables, query)
+    with tables_with({"properties": {"Tip": DECIMAL}}, *values) as tables:
+        assert [1] == found(tables, query)
+
+
 def test_undeclared_text_is_ordered_as_text():
     with tables_with({}, "01067", "10115") as tables:
         assert [1] == found(tables, "select id from t where x > '1' and cast(x as int) > 5 and length(x) > 2")
