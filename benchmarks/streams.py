@@ -172,7 +172,7 @@ async def _crdtmesh(children: Children, scratch: Path) -> AsyncIterator[Cluster]
     first, last = (Client(str(server.ready["grpc"]), timeout=60) for server in (servers[0], servers[-1]))
 
     async def count() -> int:
-        return await last.stream("farm", "soil").trim()
+        return await last.stream("farm", "soil").trim(all=True)
 
     async with first, last:
         append = first.stream("farm", "soil").append_many

@@ -168,7 +168,11 @@ _QUERIES: Final[Mapping[str, Schema]] = {
     "read": {**_TEXT, "description": "local, to(N), majority or all: how many voters are read"},
     "write": {**_TEXT, "description": "local, to(N), majority or all: how many voters must store the write"},
     "prefix": _TEXT,
-    "after": {**_TEXT, "description": "resume after this: `next` of a response, or an event's id or sequence number"},
+    "after": {
+        **_TEXT,
+        "description": "resume after this: `next` of a response, or an event's id or sequence number; in a trim, "
+        "remove the records from after this time",
+    },
     "limit": {**_INTEGER, "minimum": 1, "maximum": 1000},
     "peer": {**_TEXT, "description": "a second node to query"},
     "digests": {**_TEXT, "description": "if present, digests of all state are computed"},
@@ -184,7 +188,8 @@ _QUERIES: Final[Mapping[str, Schema]] = {
     "page_token": {**_TEXT, "description": "pages in a stable order: empty at first, then the last `next_page_token`"},
     "since": {**_TEXT, "description": "only records from this time on: ISO 8601 with a zone"},
     "until": {**_TEXT, "description": "only records from before this time"},
-    "before": {**_TEXT, "description": "remove only records from before this time: ISO 8601 with a zone"},
+    "before": {**_TEXT, "description": "remove the records from before this time: ISO 8601 with a zone"},
+    "all": {"enum": ["true"], "description": "remove all records"},
     "last": {**_INTEGER, "minimum": 0, "maximum": 100_000, "description": "only the last of the selected records"},
     "entry_system": _TEXT,
     "entry_key": {**_TEXT, "description": "a key of `entry_system` that is watched on its own, as `entry` events"},
@@ -338,11 +343,13 @@ def _streams() -> dict[str, Schema]:
     summary = "Server-sent events, each a batch of a stream: `records`, `missing` and `cursor`"
     follow = _operation(summary, {}, (), _optional(cursor=_TEXT))
     follow["responses"]["200"]["content"] = {"text/event-stream": {"schema": _TEXT}}
+    summary = "Removes a stream's records from `before` or `after` a time, or `all`"
+    trim = _operation(summary, _object(removed=_INTEGER), ("before", "after", "all", "write"))
     return {
         "streams/{system}/{name}": {
             **_get("A stream's records by time, in pages", page, "key", "since", "until", "last", "page_token"),
             "post": _operation("Appends records to a stream", _object(is_appended=_FLAG), (KEY_HEADER,), append),
-            "delete": _operation("Removes a stream's oldest records", _object(removed=_INTEGER), ("before", "write")),
+            "delete": trim,
         },
         "streams/{system}/{name}/follow": {"post": follow},
     }

@@ -78,7 +78,10 @@ class StreamRoutes:
 
     async def _trim(self, system: str, name: str, request: Inputs) -> Reply:
         stream = self._stream((system, name), request, write=request.query.get("write"))
-        return self._reply({"removed": await stream.trim(before=time_from("before", request.query.get("before")))})
+        before, after = (time_from(each, request.query.get(each)) for each in ("before", "after"))
+        if request.query.get("all") != (None if before or after else "true"):
+            raise Unusable(400, "expected either a time in ?before= or ?after=, or ?all=true")
+        return self._reply({"removed": await stream.trim(before=before, after=after, all="all" in request.query)})
 
     async def _follow(self, system: str, name: str, request: Inputs) -> Reply:
         fields = {} if request.body is None else request.body

@@ -28,7 +28,11 @@ def overwrite_kept_rows(patch: Patch) -> None:
 def forget_ids_of_appends(patch: Patch) -> None:
     """Violates: a retried append adds no record."""
     original = Streams.append
-    patch.setattr(Streams, "append", lambda *given, **options: original(*given, **{**options, "operation_id": ""}))
+
+    def append(self: Streams, head: Any, chunks: Any, **options: Any) -> Any:
+        return original(self, head, [each._replace(digest=b"") for each in chunks], **{**options, "operation_id": ""})
+
+    patch.setattr(Streams, "append", append)
 
 
 def never_expire_work(patch: Patch) -> None:

@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
+from datetime import UTC, datetime
 
 from crdtmesh.sdk import CallError, Client
 
@@ -66,7 +67,7 @@ class Records:
             with self._may_fail():
                 if number == _TRIM_ROUND:
                     try:
-                        await client.stream(_SYSTEM, "log").trim()
+                        await client.stream(_SYSTEM, "log").trim(before=datetime.max.replace(tzinfo=UTC))
                     finally:
                         self._before_trim = set(self._attempted)
                 async with asyncio.timeout(_PAUSE_S):

@@ -1,4 +1,4 @@
-"""Fuzz targets for streams: clients' cursors and page tokens, and the segments that peers have stored."""
+"""Fuzz targets for streams: clients' cursors and page tokens, and the segments and receipts that peers have stored."""
 
 import base64
 from contextlib import suppress
@@ -6,7 +6,7 @@ from typing import Final
 
 from crdtmesh.crdts.errors import CodecError, CrdtError
 from crdtmesh.replication.errors import CursorRefused
-from crdtmesh.replication.streams import cursors, layout, segments
+from crdtmesh.replication.streams import cursors, layout, retries, segments
 from crdtmesh.replication.streams.following import Follower
 from crdtmesh.replication.streams.index import Index
 from crdtmesh.replication.streams.reading import Page, Selection
@@ -25,7 +25,7 @@ def _cursors() -> list[bytes]:
 
 
 def _cursor(data: bytes) -> None:
-    index = Index(_HEAD, lambda _: None)
+    index = Index(_HEAD, lambda _: None, retries.ReceiptIndex())
     for text in (data.decode(errors="replace"), base64.urlsafe_b64encode(data).decode()):
         with suppress(CursorRefused):
             batch = Follower(_HEAD, text).take(index, 0)
@@ -50,7 +50,21 @@ def _segment(data: bytes) -> None:
             values.data_from_plain(segments.unpacked(value))
 
 
+def _receipts() -> list[bytes]:
+    return [retries.pack([retries.Receipt(bytes(16), 0, 4, 0), retries.Receipt(b"d" * 16, 5, 5, 1_900_000_000_000)])]
+
+
+def _receipt(data: bytes) -> None:
+    receipts, index = retries.unpack(data), retries.ReceiptIndex()
+    assert receipts == retries.unpack(retries.pack(receipts))
+    index.add(1, receipts)
+    assert all(index.find(each.digest, each.sent_ms) for each in receipts)
+    index.remove(1, receipts)
+    assert not any(index.find(each.digest, each.sent_ms) for each in receipts)
+
+
 TARGETS: Final = (
     Target("stream_cursor", ("crdtmesh.replication.streams.",), _cursors, _cursor),
+    Target("stream_receipts", ("crdtmesh.replication.streams.",), _receipts, _receipt),
     Target("stream_segment", ("crdtmesh.replication.streams.",), _segments, _segment),
 )

@@ -124,7 +124,7 @@ async def append_to_stream(mesh, name):
 @writes("Streams.Trim")
 async def trim_stream(mesh, name):
     await mesh.client.stream(SHOP, name).append(1)
-    yield lambda client: client.stream(SHOP, name).trim()
+    yield lambda client: client.stream(SHOP, name).trim(all=True)
     yield not [record async for record in mesh.client.stream(SHOP, name).read()]
 
 

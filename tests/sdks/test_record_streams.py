@@ -49,6 +49,14 @@ func main() {
 		_ = out.Encode([]any{must(record, err).Value, record.At.UnixMilli(), record.Node})
 	}
 	_ = out.Encode(must(soil.Trim(ctx, time.UnixMilli(2))))
+	air := StreamOf[float64](mesh, "farm", "air")
+	must(air.AppendMany(ctx, []Record[float64]{{Value: 0, At: time.UnixMilli(1)}, {Value: 1.5, At: time.UnixMilli(9)}}))
+	_, refusal := air.Trim(ctx, time.Time{})
+	_ = out.Encode([]any{refusal != nil, must(air.TrimAfter(ctx, time.UnixMilli(1)))})
+	for record, err := range air.Read(ctx, RecordRange{}) {
+		_ = out.Encode(must(record, err).Value == 0)
+	}
+	_ = out.Encode(must(air.TrimAll(ctx)))
 	for batch, err := range soil.Follow(ctx, "") {
 		for _, record := range must(batch, err).Records {
 			if _ = out.Encode(record.Value); record.Value.Number == 3 {
@@ -60,7 +68,7 @@ func main() {
 """
 
 IN_TYPESCRIPT = """
-import { connect } from 'crdtmesh'
+import { connect, Float } from 'crdtmesh'
 const mesh = connect({ addresses: process.argv[2] })
 const print = (value) => console.log(JSON.stringify(value))
 const soil = mesh.stream('farm/soil', { retention: 3600, level: 'majority' })
@@ -70,6 +78,13 @@ for await (const { value, at, node } of soil.read({ key: 'north', until: new Dat
   print([value, at.getTime(), node])
 }
 print(await soil.trim({ before: new Date(2) }))
+const air = mesh.stream('farm/air')
+await air.appendMany([{ value: new Float(0), at: new Date(1) }, { value: 1.5, at: new Date(9) }])
+const unclear = [undefined, { until: new Date() }, { before: undefined }, new Date(), { all: 'no' }]
+const refusals = await Promise.allSettled(unclear.map((options) => air.trim(options)))
+print([refusals.every(({ reason }) => reason?.code === 'invalid_request'), await air.trim({ after: new Date(1) })])
+for await (const { value } of air.read()) print(value === 0)
+print(await air.trim({ all: true }))
 for await (const batch of soil.follow()) {
   for (const { value } of batch.records) print(value)
   if (batch.records.at(-1)?.value.number === 3) break
@@ -91,7 +106,7 @@ async def test_stream_is_written_read_and_followed_across_a_restart(command, tmp
         program = await asyncio.create_subprocess_exec(*command, node.grpc, stdout=asyncio.subprocess.PIPE)
         exits.push_async_callback(program.wait)
         exits.callback(lambda: program.returncode is not None or program.kill())
-        for line in (True, False, [{"number": 1}, 1, "a"], 2, {"number": 2}):
+        for line in (True, False, [{"number": 1}, 1, "a"], 2, [True, 1], True, 1, {"number": 2}):
             assert line == json.loads(await program.stdout.readline())
         await node.kill()
         await node.start()

@@ -11,5 +11,6 @@ A *source* is a peer that may have writes which this node missed while it was of
 | `view` | Gathers the facts, and answers the other parts |
 
 Two aims shape the rules. A healthy restart must go unnoticed, and a slow or flapping link must never be much worse
-than no link. So CRDT updates, local reads, stock and calls of known CRDT actors never ask, and every wait has a bound.
+than no link. So local reads, stock, calls of known CRDT actors, and CRDT updates other than those of rows never ask,
+and every wait has a bound.
 """

@@ -34,7 +34,7 @@ class Basis(enum.Enum):
     CALLS = enum.auto()
     """Which durable calls have a caller's id. Those of an actor are stored with its state."""
     QUEUES = enum.auto()
-    """All stored work and states, which an operator drops, retries, rebuilds or checks."""
+    """All stored work and states: for an operator's drop, retry, rebuild or check, a bulk of rows, or a trim."""
     ENTRY = enum.auto()
     """One entry, which is overwritten or removed without a ballot."""
     FIRST_TURN = enum.auto()

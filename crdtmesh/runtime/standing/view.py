@@ -121,6 +121,11 @@ class StandingView:
         """Whether some linked peer is not silent."""
         return bool(self._sources.heard)
 
+    @property
+    def hears_majority(self) -> bool:
+        """Whether this node and the linked peers that are not silent include a majority of the voters."""
+        return self._sources.is_majority(self._sources.heard)
+
     def limit_hold(self, deadline_ns: int) -> None:
         """Lets a held request go on after half of its time. So do all others then, which keeps them in order."""
         if self._judge.standing is Standing.EXPECTING:

@@ -48,6 +48,7 @@ async def test_commands_append_read_and_trim(node):
     assert "--before TIME or --all" in (await stream("trim", "farm/soil")).err
     assert "removed 1\n" == (await stream("trim", "farm/soil", "--before", "2030-01-01T12:00Z")).out
     assert "=1+1" == (await stream("read", "farm/soil", "--format", "jsonl")).json()["value"]
+    assert "removed 1\n" == (await stream("trim", "farm/soil", "--after", "2030-01-01T12:00Z")).out
 
 
 async def test_standard_input_is_checked_before_anything_is_appended(node):
@@ -71,7 +72,7 @@ async def test_interrupted_append_names_exactly_the_lines_that_were_appended(nod
                 break
         process.send_signal(signal.SIGINT)
         _, errors = await ending
-        last_line = 2 * await long.trim() - 1
+        last_line = 2 * await long.trim(all=True) - 1
 
     assert 130 == process.returncode
     assert f"lines 1 to {last_line} were appended; to append the rest" in errors.decode()
@@ -92,7 +93,7 @@ async def test_roles_tickets_and_policies_guard_streams(nodes, monkeypatch):
             ("read", "GET", "", lambda soil: anext(soil.read(), None)),
             ("follow", "POST", "/follow", lambda soil: anext(soil.follow())),
             ("append", "POST", "", lambda soil: soil.append(1)),
-            ("trim", "DELETE", "", lambda soil: soil.trim()),
+            ("trim", "DELETE", "?all=true", lambda soil: soil.trim(all=True)),
         ):
             body = b'{"records": []}' if name == "append" else b""
             header = f"Content-Type: application/json\r\nContent-Length: {len(body)}\r\n"
@@ -149,7 +150,10 @@ async def test_http_appends_reads_follows_and_trims(node):
             await ask("POST", json={"records": [{"value": 3}]})
             batch = json.loads((await events.content.readuntil(b"\n\n")).removeprefix(b"data: "))
         assert [3] == [each["value"] for each in batch["records"]]
-        assert (200, {"removed": 3}) == await ask("DELETE")
+        for query in ({}, {"all": "false"}, {"all": "true", "after": "2030-01-01T00:00Z"}):
+            assert 400 == (await ask("DELETE", params=query))[0]
+        assert (200, {"removed": 1}) == await ask("DELETE", params={"after": "2029-12-31T00:00Z"})
+        assert (200, {"removed": 2}) == await ask("DELETE", params={"all": "true"})
 
 
 async def test_blocking_client_appends_reads_and_follows(node):
@@ -159,7 +163,7 @@ async def test_blocking_client_appends_reads_and_follows(node):
             assert rain.append_many([Record(1), Record(2)])
             assert [2] == [record.value for record in rain.read(last=1)]
             assert [1, 2] == [record.value for record in next(rain.follow()).records]
-            assert 2 == rain.trim()
+            assert 2 == rain.trim(all=True)
 
     await asyncio.to_thread(program)
 

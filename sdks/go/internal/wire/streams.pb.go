@@ -114,7 +114,8 @@ type AppendRequest struct {
 	RetentionMs  uint64        `protobuf:"varint,4,opt,name=retention_ms,json=retentionMs,proto3" json:"retention_ms,omitempty"`
 	Level        Level         `protobuf:"varint,5,opt,name=level,proto3,enum=crdtmesh.v1.Level" json:"level,omitempty"`
 	LevelOptions *LevelOptions `protobuf:"bytes,6,opt,name=level_options,json=levelOptions,proto3" json:"level_options,omitempty"`
-	// An idempotency key. Nodes that have the first attempt remember it for ten minutes, or for 1,024 appends.
+	// An idempotency key. A retry with the same records is read once: within ten minutes, or while the records exist if
+	// each has `at_ms`.
 	OperationId   string `protobuf:"bytes,7,opt,name=operation_id,json=operationId,proto3" json:"operation_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -398,7 +399,7 @@ type FollowRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	System string                 `protobuf:"bytes,1,opt,name=system,proto3" json:"system,omitempty"`
 	Name   string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// The cursor of a batch, from any node. Empty for all records, or "now" for those that the node does not have yet.
+	// The cursor of a batch, from any node. Empty for all records, or "now" for those after the first batch.
 	Cursor        string `protobuf:"bytes,3,opt,name=cursor,proto3" json:"cursor,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -521,10 +522,12 @@ type TrimRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	System string                 `protobuf:"bytes,1,opt,name=system,proto3" json:"system,omitempty"`
 	Name   string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// Removes each writer's records up to its first one that is not from before this time. Without it, removes all.
-	BeforeMs      *int64        `protobuf:"zigzag64,3,opt,name=before_ms,json=beforeMs,proto3,oneof" json:"before_ms,omitempty"`
-	Level         Level         `protobuf:"varint,4,opt,name=level,proto3,enum=crdtmesh.v1.Level" json:"level,omitempty"`
-	LevelOptions  *LevelOptions `protobuf:"bytes,5,opt,name=level_options,json=levelOptions,proto3" json:"level_options,omitempty"`
+	// Removes the records from before this time. One of the two times is required; the largest integer removes all.
+	BeforeMs     *int64        `protobuf:"zigzag64,3,opt,name=before_ms,json=beforeMs,proto3,oneof" json:"before_ms,omitempty"`
+	Level        Level         `protobuf:"varint,4,opt,name=level,proto3,enum=crdtmesh.v1.Level" json:"level,omitempty"`
+	LevelOptions *LevelOptions `protobuf:"bytes,5,opt,name=level_options,json=levelOptions,proto3" json:"level_options,omitempty"`
+	// Also removes the records from after this time, which must not precede `before_ms`.
+	AfterMs       *int64 `protobuf:"zigzag64,6,opt,name=after_ms,json=afterMs,proto3,oneof" json:"after_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -592,6 +595,13 @@ func (x *TrimRequest) GetLevelOptions() *LevelOptions {
 		return x.LevelOptions
 	}
 	return nil
+}
+
+func (x *TrimRequest) GetAfterMs() int64 {
+	if x != nil && x.AfterMs != nil {
+		return *x.AfterMs
+	}
+	return 0
 }
 
 type TrimResponse struct {
@@ -683,15 +693,17 @@ const file_crdtmesh_v1_streams_proto_rawDesc = "" +
 	"\vStreamBatch\x123\n" +
 	"\arecords\x18\x01 \x03(\v2\x19.crdtmesh.v1.StreamRecordR\arecords\x12\x18\n" +
 	"\amissing\x18\x02 \x01(\x04R\amissing\x12\x16\n" +
-	"\x06cursor\x18\x03 \x01(\tR\x06cursor\"\xd3\x01\n" +
+	"\x06cursor\x18\x03 \x01(\tR\x06cursor\"\x80\x02\n" +
 	"\vTrimRequest\x12\x16\n" +
 	"\x06system\x18\x01 \x01(\tR\x06system\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12 \n" +
 	"\tbefore_ms\x18\x03 \x01(\x12H\x00R\bbeforeMs\x88\x01\x01\x12(\n" +
 	"\x05level\x18\x04 \x01(\x0e2\x12.crdtmesh.v1.LevelR\x05level\x12>\n" +
-	"\rlevel_options\x18\x05 \x01(\v2\x19.crdtmesh.v1.LevelOptionsR\flevelOptionsB\f\n" +
+	"\rlevel_options\x18\x05 \x01(\v2\x19.crdtmesh.v1.LevelOptionsR\flevelOptions\x12\x1e\n" +
+	"\bafter_ms\x18\x06 \x01(\x12H\x01R\aafterMs\x88\x01\x01B\f\n" +
 	"\n" +
-	"_before_ms\"(\n" +
+	"_before_msB\v\n" +
+	"\t_after_ms\"(\n" +
 	"\fTrimResponse\x12\x18\n" +
 	"\aremoved\x18\x01 \x01(\x04R\aremoved2\x94\x02\n" +
 	"\aStreams\x12A\n" +

@@ -92,18 +92,20 @@ class StreamBatch(_message.Message):
     def __init__(self, records: _Optional[_Iterable[_Union[StreamRecord, _Mapping]]] = ..., missing: _Optional[int] = ..., cursor: _Optional[str] = ...) -> None: ...
 
 class TrimRequest(_message.Message):
-    __slots__ = ("system", "name", "before_ms", "level", "level_options")
+    __slots__ = ("system", "name", "before_ms", "level", "level_options", "after_ms")
     SYSTEM_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     BEFORE_MS_FIELD_NUMBER: _ClassVar[int]
     LEVEL_FIELD_NUMBER: _ClassVar[int]
     LEVEL_OPTIONS_FIELD_NUMBER: _ClassVar[int]
+    AFTER_MS_FIELD_NUMBER: _ClassVar[int]
     system: str
     name: str
     before_ms: int
     level: _values_pb2.Level
     level_options: _values_pb2.LevelOptions
-    def __init__(self, system: _Optional[str] = ..., name: _Optional[str] = ..., before_ms: _Optional[int] = ..., level: _Optional[_Union[_values_pb2.Level, str]] = ..., level_options: _Optional[_Union[_values_pb2.LevelOptions, _Mapping]] = ...) -> None: ...
+    after_ms: int
+    def __init__(self, system: _Optional[str] = ..., name: _Optional[str] = ..., before_ms: _Optional[int] = ..., level: _Optional[_Union[_values_pb2.Level, str]] = ..., level_options: _Optional[_Union[_values_pb2.LevelOptions, _Mapping]] = ..., after_ms: _Optional[int] = ...) -> None: ...
 
 class TrimResponse(_message.Message):
     __slots__ = ("removed",)

@@ -81,7 +81,7 @@ class StreamsServicer:
         raise NotImplementedError('Method not implemented!')
 
     def Trim(self, request, context):
-        """Removes the oldest records that this node has. It needs no majority.
+        """Removes records by their times. It needs no majority, but a node that is catching up first waits for its records.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

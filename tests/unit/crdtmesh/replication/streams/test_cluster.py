@@ -168,7 +168,7 @@ async def test_trimmed_records_do_not_return_with_a_sealed_block(cluster):
     await append(gateway, range(1000))
     _, cursor, _ = await follow(at(cluster, "n1"))
     cluster.partition("n3")
-    await at(cluster, "n1").trim()
+    await at(cluster, "n1").trim(all=True)
     await append(gateway, range(1000, 1030))
     cluster.heal()
     await cluster.advance("1m")
@@ -197,7 +197,7 @@ async def test_cursors_shrink_after_a_month_and_nothing_returns(cluster):
     await append(gateway, range(100, 105))
     await cluster.advance(5)
     cluster.partition("n3")
-    await at(cluster, "n1").trim()
+    await at(cluster, "n1").trim(all=True)
     await append(gateway, [105])
     await cluster.advance("61m")
     await append(gateway, [106])  # it seals a block with trimmed records
@@ -234,7 +234,7 @@ async def test_marks_wait_for_an_absent_member_so_that_its_trim_is_not_counted_a
     await append(soil, range(5))
     _, cursor, _ = await follow(soil)
     cluster.partition("n3")
-    await soil.trim()
+    await soil.trim(all=True)
 
     async def follow_for(hours):
         nonlocal cursor
@@ -244,7 +244,7 @@ async def test_marks_wait_for_an_absent_member_so_that_its_trim_is_not_counted_a
             assert ([], 0) == (numbers, missing)
 
     await follow_for(16)
-    assert 5 == await at(cluster, "n3").trim()
+    assert 5 == await at(cluster, "n3").trim(all=True)
     cluster.heal()
     await follow_for(20)
     assert {} == parse_cursor(layout.head_key("farm", "soil"), cursor).done
@@ -289,7 +289,7 @@ async def test_follower_gets_each_record_once_under_faults(cluster):
 async def test_append_at_a_majority_has_an_unknown_outcome_in_a_partition(cluster):
     soil = at(cluster, "n3", write="majority", timeout=3)
     assert await soil.append(Reading(1))
-    assert 1 == await soil.trim()
+    assert 1 == await soil.trim(all=True)
     cluster.partition("n3")
     for _ in range(2):  # the retry must not succeed either
         with pytest.raises(CallTimeout) as failed:

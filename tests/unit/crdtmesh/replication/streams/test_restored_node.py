@@ -20,7 +20,7 @@ async def restore(cluster, node, backup, **settings):
 
 async def require_refusal(soil):
     with pytest.raises(CallError, match="restored from a backup") as refused:
-        await soil.trim()
+        await soil.trim(all=True)
     assert "not_applied" == refused.value.outcome
 
 
@@ -35,7 +35,7 @@ def test_restored_node_trims_only_after_it_has_caught_up(nodes, monkeypatch):
         await append(soil, range(5))
         await cluster.client("n2").sync()
         backup = cluster.back_up("n2")
-        await soil.trim()
+        await soil.trim(all=True)
         cursor = ""
         for _ in range(3):
             await cluster.advance("3h")
@@ -48,7 +48,7 @@ def test_restored_node_trims_only_after_it_has_caught_up(nodes, monkeypatch):
         await require_refusal(at(cluster, "n2"))
         cluster.heal()
         await cluster.until(lambda: cluster.is_linked("n2"))
-        assert 1 == await at(cluster, "n2").trim()
+        assert 1 == await at(cluster, "n2").trim(all=True)
         numbers, _, missing = await follow(soil, cursor)
         assert 1 == len(numbers) + missing
 
@@ -59,7 +59,7 @@ def test_restored_sole_voter_waits_once_for_a_non_voter_and_not_at_all_without_o
     async def scenario(cluster):
         await append(at(cluster, "n1"), range(2))
         await restore(cluster, "n1", cluster.back_up("n1"))
-        assert 2 == await at(cluster, "n1").trim()
+        assert 2 == await at(cluster, "n1").trim(all=True)
 
         cluster.add("n2", votes=False)
         await append(at(cluster, "n1", retention="1m"), [2])
@@ -76,6 +76,6 @@ def test_restored_sole_voter_waits_once_for_a_non_voter_and_not_at_all_without_o
         cluster.partition("n1")
         await cluster.bring_back("n1")
         await append(at(cluster, "n1"), [3])
-        assert 1 == await at(cluster, "n1").trim()
+        assert 1 == await at(cluster, "n1").trim(all=True)
 
     simulate(scenario, idle, nodes=1, spare=1)

@@ -5,8 +5,8 @@ import random
 import pytest
 
 from crdtmesh.crdts.core.operations import Operation
-from crdtmesh.replication.errors import CursorRefused, StreamFull
-from crdtmesh.replication.streams import layout, reading, segments, streams, sweep
+from crdtmesh.replication.errors import CursorRefused, LimitExceeded, StreamFull
+from crdtmesh.replication.streams import layout, reading, removal, retries, segments, streams, sweep
 from crdtmesh.replication.streams.appending import chunks_of
 from crdtmesh.replication.streams.cursors import parse_cursor
 from crdtmesh.replication.streams.following import GAP_WAIT_NS, Follower
@@ -42,23 +42,27 @@ class Farm:
         index.refresh()
         return index
 
-    def append(self, name, numbers, *, retention_ms=0, wall_ms=0, key=""):
-        chunks = chunks_of([segments.row_of(number, key, number) for number in numbers])
+    def append(self, name, numbers, *, retention_ms=0, wall_ms=0, key="", request=b""):
+        chunks = chunks_of([segments.row_of(number, key, number) for number in numbers], request)
         self.mesh[name].replica.streams.append(
             HEAD, chunks, retention_ms=retention_ms, operation_id="", now_ns=0, wall_ms=self.mesh.wall_ms + wall_ms
         )
 
-    def trim(self, name, before_ms=END_MS):
+    def trim(self, name, before_ms=END_MS, after_ms=END_MS):
         self.index(name)
-        return sum(self.mesh[name].replica.streams.trimming(HEAD, before_ms))
+        return sum(self.mesh[name].replica.streams.trimming(HEAD, before_ms, after_ms))
 
-    def sweep(self, name, passed_ms, *, is_everyone_back=True):
+    def writer(self, name):
         def write(parts):
             self.mesh[name].replica.apply(Update(*parts[0], parts[1:]), wall_ms=self.mesh.wall_ms)
             self.index(name)
 
+        return write
+
+    def sweep(self, name, passed_ms, *, is_everyone_back=True, stop=sweep.NO_STOP):
         index = self.index(name)
-        list(sweep.sweeping(index, write, passed_ms, name, index.head.clock_ms if is_everyone_back else 0))
+        settled_ms = index.head.clock_ms if is_everyone_back else 0
+        list(sweep.sweeping(index, self.writer(name), passed_ms, name, settled_ms, stop))
 
     def read(self, name, *, key=None, since_ms=0, until_ms=END_MS, last=0):
         found, token = [], ""
@@ -93,6 +97,141 @@ def test_stored_layout_stays_as_released():
     assert {"clock": (10, "a"), f"{writer}/0-0": (9,)} == farm.mesh.value("a", HEAD)
     assert {"1-1", "arrived"} == farm.mesh.value("a", block.key).keys()
     assert (1, 10, "a") == farm.mesh.value("a", block.key)["arrived"]
+
+
+def test_stored_receipts_and_stops_stay_as_released():
+    farm = Farm("a")
+    request = retries.request_digest(HEAD, "bill-7", 0, [(5, "k", {"b": 1, "a": [2.0]})])
+    farm.append("a", [5, 7], request=request)
+    farm.sweep("a", 9, stop=sweep.Stop(100, 1_000))
+    (block,) = farm.index("a").blocks.values()
+    digest = bytes.fromhex("111be342c9c97c05d8e3f90641499fe5")
+
+    assert (digest + bytes(8) + (1).to_bytes(8) + bytes(8),) == farm.mesh.value("a", block.key)["appends/0"]
+    assert {"clock": (9, "a"), "stops": (100, 1_000, "a")} == farm.mesh.value("a", HEAD)
+
+
+def test_append_on_both_sides_is_read_and_followed_once_after_seals():
+    farm = Farm("a", "b")
+    for name, first in (("a", 5_000), ("b", 6_000)):
+        farm.append(name, [first])
+        farm.append(name, range(1_500), request=b"bill")
+        farm.append(name, [first + 1])
+    early, _, cursor = farm.follow("b")
+    farm.sync()
+    for _ in range(2):
+        farm.sweep("a", HOUR_MS)
+    expected = [*range(1_500), 5_000, 5_001, 6_000, 6_001]
+
+    assert expected == farm.read("a") == farm.read("b")
+    assert expected == sorted(farm.follow("a")[0])
+    assert expected == sorted(early + farm.follow("a", cursor)[0])
+
+
+def test_greater_copy_is_read_once_the_lesser_is_removed():
+    farm = Farm("a", "b")
+    farm.append("a", [5 * DAY_MS], request=b"bill")
+    farm.append("b", [1])
+    farm.append("b", [5 * DAY_MS], request=b"bill")
+    farm.append("b", [9 * DAY_MS])
+    farm.sync()
+    assert [5 * DAY_MS] == farm.read("b", since_ms=2, until_ms=6 * DAY_MS)
+    index = farm.index("b")
+    lesser = [block for block in index.blocks.values() if block.writer.node == "a"]
+    removal.remove_blocks(index, farm.writer("b"), lesser)
+
+    assert [5 * DAY_MS] == farm.read("b", since_ms=2, until_ms=6 * DAY_MS)
+
+
+def test_receipts_count_toward_the_size_and_go_with_their_records():
+    farm, plain = Farm("a"), Farm("a")
+    farm.append("a", [1], request=b"bill")
+    plain.append("a", [1])
+    digest = retries.part_digest(b"bill", 0, 1)
+
+    assert 120 == farm.index("a").size_bytes - plain.index("a").size_bytes
+    assert 1 == len(farm.index("a").copies(digest, 0))
+    farm.trim("a")
+    assert 0 == farm.index("a").size_bytes
+    assert [] == farm.mesh["a"].replica.streams._receipts.find(digest, 0)
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_trim_removes_exactly_the_records_outside_two_times(seed):
+    dice, farm, times = random.Random(seed), Farm("a"), []
+    for block in range(40):
+        added = [dice.randrange(100) if dice.random() < 0.2 else 2 * block + 10 for _ in range(5)]
+        farm.append("a", added, wall_ms=2 * HOUR_MS * block)
+        times += added
+    _, _, cursor = farm.follow("a", "")
+    kept = sorted(each for each in times if 30 <= each <= 70)
+
+    assert len(times) - len(kept) == farm.trim("a", 30, 70)
+    assert kept == farm.read("a")
+    farm.sweep("a", HOUR_MS)
+    assert kept == farm.read("a") == sorted(farm.follow("a")[0])
+    assert ([], 0) == farm.follow("a", cursor)[:2]
+
+
+def test_trim_with_too_many_runs_names_a_record_and_trims_the_other_writers():
+    farm = Farm("a", "b")
+    farm.append("a", [1, DAY_MS] * 1_025, key="north")
+    farm.append("b", [2])
+    farm.sync()
+
+    with pytest.raises(LimitExceeded, match=r"node a .* 'north' at 1970-01-02T00:00.*between two uploads"):
+        farm.trim("a", before_ms=5)
+    assert [1] * 1_025 == farm.read("a", until_ms=5)
+    assert 2_050 == farm.trim("a")
+
+
+def test_one_wait_serves_all_gaps_that_an_old_trim_has_left():
+    farm = Farm("a")
+    farm.append("a", [1, DAY_MS] * 20)
+    farm.trim("a", before_ms=0, after_ms=5)
+    for _ in range(4):
+        farm.sweep("a", 20 * DAY_MS)
+    follower = Follower(HEAD, "")
+
+    assert not farm.index("a").head.marks
+    assert 1 == len(follower.take(farm.index("a"), 0).records)
+    follower.fetched_ns = GAP_WAIT_NS
+    assert 19 == len(follower.take(farm.index("a"), GAP_WAIT_NS).records)
+
+
+def test_cursor_stays_valid_for_a_retention_above_a_month():
+    farm = Farm("a")
+    farm.append("a", [1], retention_ms=90 * DAY_MS)
+    _, _, cursor = farm.follow("a")
+    farm.trim("a")
+    for _ in range(4):
+        farm.sweep("a", 20 * DAY_MS)
+
+    assert ([], 0) == farm.follow("a", cursor)[:2]
+    for _ in range(3):
+        farm.sweep("a", 20 * DAY_MS)
+    assert not farm.index("a").head.marks
+
+
+@pytest.mark.stand_in
+@pytest.mark.parametrize(
+    ("stray_ms", "selection", "expected"),
+    [
+        (0, {"since_ms": DAY_MS + 5, "until_ms": DAY_MS + 7}, [DAY_MS + 5, DAY_MS + 6]),
+        (9 * DAY_MS, {"until_ms": 2 * DAY_MS, "last": 1}, [DAY_MS + 19]),
+        (9 * DAY_MS, {"key": "right", "last": 1}, [DAY_MS + 19]),
+    ],
+)
+def test_stray_times_do_not_make_a_read_decode_all_blocks(stray_ms, selection, expected, monkeypatch):
+    farm, decoded, decode = Farm("a"), [], segments.decode
+    for block in range(20):
+        farm.append("a", [DAY_MS + block], key="right", wall_ms=2 * HOUR_MS * block)
+        farm.append("a", [stray_ms], key="wrong", wall_ms=2 * HOUR_MS * block)
+    assert expected == farm.read("a", **selection)
+    monkeypatch.setattr(segments, "decode", lambda *given: decoded.append(given) or decode(*given))
+
+    assert expected == farm.read("a", **selection)
+    assert len(decoded) <= 4
 
 
 def test_removal_at_a_node_that_was_away_for_a_month_is_still_counted():
@@ -291,6 +430,8 @@ def test_follower_waits_at_a_gap_and_still_gets_the_late_records():
     assert list(range(1_024)) == numbers(0)
     assert numbers(0) is None
     assert GAP_WAIT_NS == follower.due_ns
+    assert numbers(GAP_WAIT_NS) is None  # a peer may still be sending
+    follower.fetched_ns = GAP_WAIT_NS
     assert list(range(2_048, 3_072)) == numbers(GAP_WAIT_NS)
     farm.sync()
     assert list(range(1_024, 2_048)) == numbers(GAP_WAIT_NS)

@@ -14,7 +14,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file crdtmesh/v1/streams.proto.
  */
 export const file_crdtmesh_v1_streams: GenFile = /*@__PURE__*/
-  fileDesc("ChljcmR0bWVzaC92MS9zdHJlYW1zLnByb3RvEgtjcmR0bWVzaC52MSJ1CgxTdHJlYW1SZWNvcmQSIAoFdmFsdWUYASABKAsyES5jcmR0bWVzaC52MS5EYXRhEgsKA2tleRgCIAEoCRISCgVhdF9tcxgDIAEoEkgAiAEBEgwKBG5vZGUYBCABKAkSCgoCaWQYBSABKAlCCAoGX2F0X21zItoBCg1BcHBlbmRSZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCRIMCgRuYW1lGAIgASgJEioKB3JlY29yZHMYAyADKAsyGS5jcmR0bWVzaC52MS5TdHJlYW1SZWNvcmQSFAoMcmV0ZW50aW9uX21zGAQgASgEEiEKBWxldmVsGAUgASgOMhIuY3JkdG1lc2gudjEuTGV2ZWwSMAoNbGV2ZWxfb3B0aW9ucxgGIAEoCzIZLmNyZHRtZXNoLnYxLkxldmVsT3B0aW9ucxIUCgxvcGVyYXRpb25faWQYByABKAkiIgoOQXBwZW5kUmVzcG9uc2USEAoIYXBwZW5kZWQYASABKAgitQEKEVJlYWRTdHJlYW1SZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCRIMCgRuYW1lGAIgASgJEhAKA2tleRgDIAEoCUgAiAEBEhUKCHNpbmNlX21zGAQgASgSSAGIAQESFQoIdW50aWxfbXMYBSABKBJIAogBARIMCgRsYXN0GAYgASgNEhIKCnBhZ2VfdG9rZW4YByABKAlCBgoEX2tleUILCglfc2luY2VfbXNCCwoJX3VudGlsX21zIlkKElJlYWRTdHJlYW1SZXNwb25zZRIqCgdyZWNvcmRzGAEgAygLMhkuY3JkdG1lc2gudjEuU3RyZWFtUmVjb3JkEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSI9Cg1Gb2xsb3dSZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCRIMCgRuYW1lGAIgASgJEg4KBmN1cnNvchgDIAEoCSJaCgtTdHJlYW1CYXRjaBIqCgdyZWNvcmRzGAEgAygLMhkuY3JkdG1lc2gudjEuU3RyZWFtUmVjb3JkEg8KB21pc3NpbmcYAiABKAQSDgoGY3Vyc29yGAMgASgJIqYBCgtUcmltUmVxdWVzdBIOCgZzeXN0ZW0YASABKAkSDAoEbmFtZRgCIAEoCRIWCgliZWZvcmVfbXMYAyABKBJIAIgBARIhCgVsZXZlbBgEIAEoDjISLmNyZHRtZXNoLnYxLkxldmVsEjAKDWxldmVsX29wdGlvbnMYBSABKAsyGS5jcmR0bWVzaC52MS5MZXZlbE9wdGlvbnNCDAoKX2JlZm9yZV9tcyIfCgxUcmltUmVzcG9uc2USDwoHcmVtb3ZlZBgBIAEoBDKUAgoHU3RyZWFtcxJBCgZBcHBlbmQSGi5jcmR0bWVzaC52MS5BcHBlbmRSZXF1ZXN0GhsuY3JkdG1lc2gudjEuQXBwZW5kUmVzcG9uc2USRwoEUmVhZBIeLmNyZHRtZXNoLnYxLlJlYWRTdHJlYW1SZXF1ZXN0Gh8uY3JkdG1lc2gudjEuUmVhZFN0cmVhbVJlc3BvbnNlEkAKBkZvbGxvdxIaLmNyZHRtZXNoLnYxLkZvbGxvd1JlcXVlc3QaGC5jcmR0bWVzaC52MS5TdHJlYW1CYXRjaDABEjsKBFRyaW0SGC5jcmR0bWVzaC52MS5UcmltUmVxdWVzdBoZLmNyZHRtZXNoLnYxLlRyaW1SZXNwb25zZWIGcHJvdG8z", [file_crdtmesh_v1_values]);
+  fileDesc("ChljcmR0bWVzaC92MS9zdHJlYW1zLnByb3RvEgtjcmR0bWVzaC52MSJ1CgxTdHJlYW1SZWNvcmQSIAoFdmFsdWUYASABKAsyES5jcmR0bWVzaC52MS5EYXRhEgsKA2tleRgCIAEoCRISCgVhdF9tcxgDIAEoEkgAiAEBEgwKBG5vZGUYBCABKAkSCgoCaWQYBSABKAlCCAoGX2F0X21zItoBCg1BcHBlbmRSZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCRIMCgRuYW1lGAIgASgJEioKB3JlY29yZHMYAyADKAsyGS5jcmR0bWVzaC52MS5TdHJlYW1SZWNvcmQSFAoMcmV0ZW50aW9uX21zGAQgASgEEiEKBWxldmVsGAUgASgOMhIuY3JkdG1lc2gudjEuTGV2ZWwSMAoNbGV2ZWxfb3B0aW9ucxgGIAEoCzIZLmNyZHRtZXNoLnYxLkxldmVsT3B0aW9ucxIUCgxvcGVyYXRpb25faWQYByABKAkiIgoOQXBwZW5kUmVzcG9uc2USEAoIYXBwZW5kZWQYASABKAgitQEKEVJlYWRTdHJlYW1SZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCRIMCgRuYW1lGAIgASgJEhAKA2tleRgDIAEoCUgAiAEBEhUKCHNpbmNlX21zGAQgASgSSAGIAQESFQoIdW50aWxfbXMYBSABKBJIAogBARIMCgRsYXN0GAYgASgNEhIKCnBhZ2VfdG9rZW4YByABKAlCBgoEX2tleUILCglfc2luY2VfbXNCCwoJX3VudGlsX21zIlkKElJlYWRTdHJlYW1SZXNwb25zZRIqCgdyZWNvcmRzGAEgAygLMhkuY3JkdG1lc2gudjEuU3RyZWFtUmVjb3JkEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSI9Cg1Gb2xsb3dSZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCRIMCgRuYW1lGAIgASgJEg4KBmN1cnNvchgDIAEoCSJaCgtTdHJlYW1CYXRjaBIqCgdyZWNvcmRzGAEgAygLMhkuY3JkdG1lc2gudjEuU3RyZWFtUmVjb3JkEg8KB21pc3NpbmcYAiABKAQSDgoGY3Vyc29yGAMgASgJIsoBCgtUcmltUmVxdWVzdBIOCgZzeXN0ZW0YASABKAkSDAoEbmFtZRgCIAEoCRIWCgliZWZvcmVfbXMYAyABKBJIAIgBARIhCgVsZXZlbBgEIAEoDjISLmNyZHRtZXNoLnYxLkxldmVsEjAKDWxldmVsX29wdGlvbnMYBSABKAsyGS5jcmR0bWVzaC52MS5MZXZlbE9wdGlvbnMSFQoIYWZ0ZXJfbXMYBiABKBJIAYgBAUIMCgpfYmVmb3JlX21zQgsKCV9hZnRlcl9tcyIfCgxUcmltUmVzcG9uc2USDwoHcmVtb3ZlZBgBIAEoBDKUAgoHU3RyZWFtcxJBCgZBcHBlbmQSGi5jcmR0bWVzaC52MS5BcHBlbmRSZXF1ZXN0GhsuY3JkdG1lc2gudjEuQXBwZW5kUmVzcG9uc2USRwoEUmVhZBIeLmNyZHRtZXNoLnYxLlJlYWRTdHJlYW1SZXF1ZXN0Gh8uY3JkdG1lc2gudjEuUmVhZFN0cmVhbVJlc3BvbnNlEkAKBkZvbGxvdxIaLmNyZHRtZXNoLnYxLkZvbGxvd1JlcXVlc3QaGC5jcmR0bWVzaC52MS5TdHJlYW1CYXRjaDABEjsKBFRyaW0SGC5jcmR0bWVzaC52MS5UcmltUmVxdWVzdBoZLmNyZHRtZXNoLnYxLlRyaW1SZXNwb25zZWIGcHJvdG8z", [file_crdtmesh_v1_values]);
 
 /**
  * @generated from message crdtmesh.v1.StreamRecord
@@ -102,7 +102,8 @@ export type AppendRequest = Message<"crdtmesh.v1.AppendRequest"> & {
   levelOptions?: LevelOptions | undefined;
 
   /**
-   * An idempotency key. Nodes that have the first attempt remember it for ten minutes, or for 1,024 appends.
+   * An idempotency key. A retry with the same records is read once: within ten minutes, or while the records exist if
+   * each has `at_ms`.
    *
    * @generated from field: string operation_id = 7;
    */
@@ -231,7 +232,7 @@ export type FollowRequest = Message<"crdtmesh.v1.FollowRequest"> & {
   name: string;
 
   /**
-   * The cursor of a batch, from any node. Empty for all records, or "now" for those that the node does not have yet.
+   * The cursor of a batch, from any node. Empty for all records, or "now" for those after the first batch.
    *
    * @generated from field: string cursor = 3;
    */
@@ -291,7 +292,7 @@ export type TrimRequest = Message<"crdtmesh.v1.TrimRequest"> & {
   name: string;
 
   /**
-   * Removes each writer's records up to its first one that is not from before this time. Without it, removes all.
+   * Removes the records from before this time. One of the two times is required; the largest integer removes all.
    *
    * @generated from field: optional sint64 before_ms = 3;
    */
@@ -306,6 +307,13 @@ export type TrimRequest = Message<"crdtmesh.v1.TrimRequest"> & {
    * @generated from field: crdtmesh.v1.LevelOptions level_options = 5;
    */
   levelOptions?: LevelOptions | undefined;
+
+  /**
+   * Also removes the records from after this time, which must not precede `before_ms`.
+   *
+   * @generated from field: optional sint64 after_ms = 6;
+   */
+  afterMs?: bigint | undefined;
 };
 
 /**
@@ -369,7 +377,7 @@ export const Streams: GenService<{
     output: typeof StreamBatchSchema;
   },
   /**
-   * Removes the oldest records that this node has. It needs no majority.
+   * Removes records by their times. It needs no majority, but a node that is catching up first waits for its records.
    *
    * @generated from rpc crdtmesh.v1.Streams.Trim
    */
