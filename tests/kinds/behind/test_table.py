@@ -11,9 +11,9 @@ from tests.applications.machines import simulate
 from tests.kinds.behind import duties, entries, instances, operators, work
 from tests.kinds.behind.actors import COPIES, system
 from tests.kinds.behind.cell import CELLS
-from tests.kinds.behind.story import WAYS, Failure, Story
+from tests.kinds.behind.story import WAYS, Failure, Story, is_refusal
 
-__all__ = ["duties", "operators"]
+__all__ = ["duties", "entries", "operators"]
 
 # operations/voters.md, "Catching up", and concepts/guarantees.md, "Not guaranteed".
 LIMITS = {
@@ -21,14 +21,11 @@ LIMITS = {
     instances.CallByAReusedBareName: "a call of a known CRDT actor never waits",
     instances.ExistingCallOfADeletedInstance: "a call of a known CRDT actor never waits",
     instances.RepeatedCallOfACrdtActor: "for CRDT state, a retry must use the same node",
-    entries.RepeatedUpdate: "for CRDT state, a retry must use the same node",
     ("only voter", operators.CheckOfARelease): "the catch-up outlasts the patience of a node with a majority",
     ("only voter", operators.SearchForNewlyStrandedStock): "likewise",
     ("healed", duties.TimerOfALocalActor): "the timer ran offline, where a node decides from its copy",
     ("two voters", work.JobForAPausedQueue): "a job that needs no other voter starts at once",
 }
-
-_REFUSALS = ("timeout", "no_host", "peer_lost", "undone")
 
 # A node that refuses everything would satisfy each cell.
 _REFUSED_SHARE_MAX = 0.2
@@ -36,15 +33,7 @@ _REFUSED_SHARE_MAX = 0.2
 
 @functools.cache
 def results_of(way):
-    return simulate(
-        lambda cluster: Story(cluster, way).run(CELLS), system, nodes=way.voters, spare=int(way.voters == 1)
-    )
-
-
-def is_refusal(result, *, done, untouched):
-    if not isinstance(result.reply, Failure) or result.reply.code not in _REFUSALS:
-        return False
-    return result.state == untouched.state or (result.reply.outcome == "unknown" and result.state == done.state)
+    return simulate(lambda cluster: Story(cluster, way).run(CELLS), system, nodes=way.voters, spare=way.spare)
 
 
 @pytest.mark.parametrize(
