@@ -6,8 +6,9 @@ import json
 from contextlib import suppress
 from typing import Final
 
-from crdtmesh.cli.state.table_files.column_types import column_types, typed_rows
-from crdtmesh.cli.state.table_files.json_lines import line_of, read_json_lines
+from crdtmesh.cli.state.table_files.cells import typed_rows
+from crdtmesh.cli.state.table_files.column_types import column_types
+from crdtmesh.cli.state.table_files.json_lines import line_of, read_json
 from crdtmesh.cli.state.table_files.rows import BadFile, insertions
 from crdtmesh.cli.state.table_files.sheets import read_sheet
 from crdtmesh.common.row_schemas import keywords, merged
@@ -21,6 +22,7 @@ _CSV: Final = [
     b'id,plot,height,note\nt1,007,2.5,"a,""b"""\nt2,120,,\n',
     b'\xef\xbb\xbfsep=;\r\nTrees;;\r\n;;\r\nid;i;f;b;j\r\n1;+2;1,5;TRUE;"[1,{}]"\r\n',
     b"id\tn\n1\t1 000\n2\t1.234\n",
+    b',ID,p,d,t\n0,a,"1.190,00",9.50,10:00\n1,b,\'-2,NA,""\n,Total,3,,\n',
 ]
 _SCHEMAS: Final = [
     b'{"format": "decimal", "default": "0"}',
@@ -28,25 +30,27 @@ _SCHEMAS: Final = [
 ]
 _JSON_LINES: Final = [
     b'{"id": 1, "a": [1.5, null, {"b": "c"}]}\n\n{"id": "2"}\n',
+    b'[{"id": 1},\n {"id": 2, "a": []}]',
     b'{"id": "x", "a": {"$bytes": "AA=="}, "b": {"$float": "Infinity"}, "c": {"$$bytes": 1}}',
 ]
 
 
 def _csv(data: bytes) -> None:
     with suppress(BadFile, UnreadableText):
-        sheet = read_sheet(decode(data), "id")
-        types = column_types(sheet, "id", {"i": "int", "f": "float", "b": "bool", "j": "json"})
+        sheet = read_sheet(decode(data, keeps_line_ends=True), "id")
+        given = {"i": "int", "f": "float", "b": "bool", "j": "json", "d": "decimal", "t": "time"}
+        types = column_types(sheet, "id", given, {"n": "float"})
         list(insertions(typed_rows(sheet, types), "trees", "id", "keep"))
 
 
 def _json_lines(data: bytes) -> None:
     try:
-        rows = list(read_json_lines(decode(data)))
+        rows = list(read_json(decode(data)))
         list(insertions(rows, "trees", "id", "keep"))
     except BadFile, UnreadableText:
         return
     for _, fields in rows:
-        (again,) = read_json_lines(decode(line_of(fields).encode()))
+        (again,) = read_json(decode(line_of(fields).encode()))
         assert is_same(fields, again.fields)
 
 

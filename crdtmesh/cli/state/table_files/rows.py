@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shlex
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, NamedTuple
 
@@ -25,6 +26,11 @@ class FileRow(NamedTuple):
     fields: dict[str, Any]
 
 
+def type_option(column: str, kind: str) -> str:
+    """Returns the option that gives a column a type, as a shell needs it."""
+    return shlex.join(["--type", f"{column}={kind}"])
+
+
 def fitting(rows: Iterable[FileRow], key: str, stored_key: str, stored: Mapping[str, Any]) -> Iterator[FileRow]:
     """Yields the rows, after comparing their names with those of a row in the table.
 
@@ -41,6 +47,16 @@ def fitting(rows: Iterable[FileRow], key: str, stored_key: str, stored: Mapping[
             if (other := spellings.get(_letters(name))) is not None and other not in row.fields:
                 raise BadFile(f"line {row.line}: the table has the field {other!r:.64}; rename {name!r:.64} to that")
         yield row
+
+
+def having(rows: Iterable[FileRow], names: Iterable[str]) -> Iterator[FileRow]:
+    """Yields the rows. Raises `BadFile` after the last one if none has a field that `--type` names."""
+    absent, is_empty = set(names), True
+    for row in rows:
+        absent, is_empty = absent - row.fields.keys(), False
+        yield row
+    if absent and not is_empty:
+        raise BadFile(f"--type names {min(absent)!r:.64}, but no row has that field")
 
 
 def _letters(name: str) -> str:
@@ -61,8 +77,9 @@ def insertions(rows: Iterable[FileRow], table: str, key: str, if_exists: str) ->
             update = encoded_update(entry_key(name, table), ROW_TYPE, [Operation("insert", (fields, None, if_exists))])
         except InvalidOperation as error:
             raise BadFile(f"line {line}: {error}") from None
-        if (first := lines.setdefault(name, line)) != line:
+        if (first := lines.get(name)) is not None:
             raise BadFile(f"line {line}: the key {name!r:.64} is also in line {first}; each row needs its own key")
+        lines[name] = line
         yield line, update
 
 
@@ -71,6 +88,8 @@ def _name(fields: dict[str, Any], table: str, key: str) -> str:
         raise InvalidOperation(f"no field {key!r:.64} among {', '.join(fields):.200}; name the key with --key")
     if "" in fields:
         raise InvalidOperation("a field has no name")
+    if any(name[0] == "\0" for name in fields):
+        raise InvalidOperation("the name of a field begins with NUL")
     value = fields[key]
     if value in (None, ""):
         raise InvalidOperation(f"the key {key!r:.64} is empty")
