@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Any, Final
 
 from crdtmesh.cli.state.table_files.cells import Column
+from crdtmesh.cli.state.table_files.column_types import FORMATS
 from crdtmesh.cli.state.table_files.numbers import is_missing
 from crdtmesh.cli.state.table_files.rows import FileRow
 
@@ -13,10 +14,15 @@ _TYPE_NAMES: Final[Mapping[type, str]] = {str: "text", int: "int", float: "float
 
 
 class StoredColumns:
-    """Collects the types and the missing values of some fields. A missing value, such as "", binds no type."""
+    """Collects the types and the missing values of some fields. A missing value, such as "", binds no type.
 
-    def __init__(self, names: Collection[str]) -> None:
+    Args:
+        formats: the fields that are declared as `decimal` or `time`.
+    """
+
+    def __init__(self, names: Collection[str], formats: Mapping[str, str]) -> None:
         self._names = names
+        self._formats = {name: formats[name] for name in names if name in formats}
         self._types: dict[str, str] = {}
         self._blanks: dict[str, list[str]] = {name: [] for name in names}  # the keys of rows with such text
         self._nulls: dict[str, set[str]] = {name: set() for name in names}
@@ -26,6 +32,9 @@ class StoredColumns:
         for name in row.keys() & self._names:
             value = row[name]
             kind = _TYPE_NAMES.get(type(value), "json")
+            if kind == "text" and name in self._formats and not FORMATS[self._formats[name]](value):
+                del self._formats[name]  # a mixed column, such as house numbers, whose empty cells are text
+                self._types.setdefault(name, kind)
             if value is None:
                 self._nulls[name].add(key)
             elif kind == "text" and is_missing(value):
@@ -36,11 +45,12 @@ class StoredColumns:
     @property
     def has_all_types(self) -> bool:
         """Whether no further row can change a type."""
-        return all(self._types.get(name, "int") != "int" for name in self._names)
+        return not self._formats and all(self._types.get(name, "int") != "int" for name in self._names)
 
-    def types(self, formats: Mapping[str, str]) -> dict[str, str]:
-        """Returns the type of each field that has values, or is declared as `decimal` or `time` in `formats`."""
-        return self._types | {name: kind for name, kind in formats.items() if self._types.get(name, "text") == "text"}
+    def types(self) -> dict[str, str]:
+        """Returns the type of each field that has values or a format."""
+        formats = {name: kind for name, kind in self._formats.items() if self._types.get(name, "text") == "text"}
+        return self._types | formats
 
     def cells_to_clear(self, columns: Mapping[str, Column]) -> dict[str, list[str]]:
         """Returns the fields, by key, that must become null, because empty text would sort above every number.

@@ -222,13 +222,22 @@ def test_later_cell_that_a_stored_type_would_change_is_refused_with_a_remedy_tha
 
 
 def test_missing_values_bind_no_type_and_become_null_when_their_column_gets_one():
-    stored = StoredColumns(["kg", "note"])
+    stored = StoredColumns(["kg", "note"], {})
     stored.add("a", {"kg": "", "note": ""})
     stored.add("b", {"kg": "NA", "note": None})
     sheet = read_sheet("id,kg,note\nb,2,\nc,10,ripe\n", "id")
-    columns = column_types(sheet, "id", {}, stored.types({}))
+    columns = column_types(sheet, "id", {}, stored.types())
     assert {"a": ["kg"], "b": ["kg"]} == stored.cells_to_clear({name: columns[name] for name in ("kg", "note")})
     assert [None, "ripe"] == [row.fields["note"] for row in stored.keeping_nulls(typed_rows(sheet, columns), "id")]
+
+
+@pytest.mark.parametrize(("old", "expected"), [("9.50", ["2", None]), ("16a", ["2", ""]), ("", ["2", ""])])
+def test_declared_column_is_read_as_decimals_unless_it_has_other_text(old, expected):
+    stored = StoredColumns(["x"], {"x": "decimal"})
+    stored.add("a", {"x": "7"})
+    assert not stored.has_all_types
+    stored.add("b", {"x": old})
+    assert expected == weights(",", ["2", ""], {}, stored.types())
 
 
 @pytest.mark.parametrize("indent", [None, 2])
@@ -260,9 +269,9 @@ def test_csv_of_a_query_imports_to_equal_rows():
     texts = [None, "", *("".join(draw.choices(pieces, k=draw.randint(1, 6))) for _ in range(1_000))]
     rows = [{"id": n, "x": text, "f": (-math.inf, 1e-7, None)[n % 3], "b": b"\xff"} for n, text in enumerate(texts)]
     sheet = read_sheet(csv_text([*rows[0]], [[*row.values()] for row in rows], is_terminal=False), "id")
-    stored = StoredColumns(sheet.columns)
+    stored = StoredColumns(sheet.columns, {})
     stored.add("2", rows[3])
-    assert rows == checked(typed_rows(sheet, column_types(sheet, "id", {}, stored.types({}))))
+    assert rows == checked(typed_rows(sheet, column_types(sheet, "id", {}, stored.types())))
 
 
 def test_printed_record_of_a_stream_appends_as_an_equal_one():
