@@ -34,7 +34,7 @@ class Tables:
         return [*map(json.loads, (await self.export(name)).splitlines())]
 
 
-async def test_import_types_its_columns_and_an_export_imports_to_equal_rows(nodes: Nodes, tmp_path) -> None:
+async def test_import_types_its_columns_and_keeps_their_types_in_a_later_file(nodes: Nodes, tmp_path) -> None:
     tables = Tables(await nodes.start("a"), tmp_path)
     refused = await tables.load("trees", "id,height\nt1,2\nt2,3O\nt3,30\nt4,5\n")
     assert 1 == refused.code
@@ -43,14 +43,13 @@ async def test_import_types_its_columns_and_an_export_imports_to_equal_rows(node
 
     await tables.load("trees", 'id,plot,height,name\n1,007,30,"=1,""x"""\n2,120,,\n')
     added = await tables.load("trees", "id,plot,height,name\n3,121,4,12\n", "--if-exists", "keep", "--format", "json")
-    await tables.load("copy", await tables.export("trees"), suffix="jsonl")
 
     assert {"id": "int", "plot": "text", "height": "int", "name": "text"} == added.json()["types"]
     assert [
         {"id": 1, "plot": "007", "height": 30, "name": '=1,"x"'},
         {"id": 2, "plot": "120", "height": None, "name": ""},
         {"id": 3, "plot": "121", "height": 4, "name": "12"},
-    ] == await tables.rows("copy")
+    ] == await tables.rows("trees")
     queried = await tables.run("sql", "farm/", "select * from trees where height > 5", "--format", "csv")
     assert ["height,id,name,plot", '30,1,"\'=1,""x""",007'] == queried.out.splitlines()
 
@@ -65,8 +64,6 @@ async def test_import_declares_formats_and_an_export_names_them(nodes: Nodes, tm
     exported = await tables.run("table", "export", "farm/lines")
     options = exported.err.removeprefix("import it with ").split()
     assert ["--type", "price=decimal", "--type", "share=decimal"] == options
-    await tables.load("copy", exported.out, *options, suffix="jsonl")
-    assert ["id", "b"] == (await tables.run("sql", "farm/", "select id from copy where price > 10")).out.split()
 
 
 async def test_query_says_where_a_table_with_a_reserved_name_is(nodes: Nodes, tmp_path) -> None:

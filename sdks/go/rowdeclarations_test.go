@@ -1,0 +1,77 @@
+package crdtmesh
+
+import (
+	"maps"
+	"reflect"
+	"testing"
+	"time"
+
+	"example.com/crdtmesh/internal/wire"
+)
+
+type declaredSale struct {
+	ID     string                `json:"id"`
+	Amount string                `json:"amount"`
+	Zip    string                `json:"zip"`
+	Cents  int64                 `json:"cents,string"`
+	Paid   []time.Time           `json:"paid"`
+	Due    map[string]*time.Time `json:"due"`
+}
+
+func declaredSaleFields(t *testing.T, sale declaredSale) (rowDeclarations, map[string]*wire.Data) {
+	t.Helper()
+	rows, err := newRowFormat(reflect.TypeFor[declaredSale](), TableOptions{StoredAs: map[string]string{"amount": "price"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	declarations, err := newRowDeclarations(rows, map[string]FieldFormat{"amount": DecimalFormat})
+	if err != nil {
+		t.Fatal(err)
+	}
+	fields, err := rows.stored(sale)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return declarations, fields
+}
+
+func TestRowDeclaresItsDecimalsAndTimesOnceForEachConnection(t *testing.T) {
+	now := time.Now()
+	declarations, fields := declaredSaleFields(t, declaredSale{ID: "7", Zip: "10115", Paid: []time.Time{now}, Due: map[string]*time.Time{"a": &now}})
+	mesh := &Mesh{connected: make(chan struct{})}
+	mesh.setNode(&connection{}, nil)
+	missing := func() *wire.TableFormats {
+		return mesh.declaredFormats().missing("inn", "sales", declarations.of(fields))
+	}
+
+	expected := map[string]string{
+		"price": `{"format":"decimal"}`,
+		"cents": `{"format":"decimal"}`,
+		"paid":  `{"items":{"format":"date-time"}}`,
+		"due":   `{"additionalProperties":{"format":"date-time"}}`,
+	}
+	if found := missing().GetFields(); !maps.Equal(expected, found) {
+		t.Errorf("expected %v, got %v", expected, found)
+	}
+	mesh.declaredFormats().record("inn", missing())
+	if found := missing(); found != nil {
+		t.Errorf("expected no second declaration, got %v", found)
+	}
+	mesh.setNode(nil, nil)
+	if found := missing().GetFields(); !maps.Equal(expected, found) {
+		t.Errorf("expected %v after a reconnect, got %v", expected, found)
+	}
+}
+
+func TestNestedTimesAreEqualInAnyZoneAndCodesOnlyAsText(t *testing.T) {
+	utc := time.Date(2030, 1, 31, 0, 0, 0, 0, time.UTC)
+	tokyo := utc.In(time.FixedZone("", 9*3600))
+	declarations, a := declaredSaleFields(t, declaredSale{Amount: "007", Zip: "1.0", Paid: []time.Time{utc}, Due: map[string]*time.Time{"a": &utc}})
+	_, b := declaredSaleFields(t, declaredSale{Amount: "7", Zip: "1", Paid: []time.Time{tokyo}, Due: map[string]*time.Time{"a": &tokyo}})
+
+	for name, expected := range map[string]bool{"paid": true, "due": true, "price": false, "zip": false} {
+		if declarations.of(a)[name].equal(a[name], b[name]) != expected {
+			t.Errorf("%s: expected equality to be %v", name, expected)
+		}
+	}
+}
