@@ -3,7 +3,8 @@
 A node latches in four ways:
 
 - It is in a mesh of several members, has caught up, and knows that all of them run this release. An outdated copy is
-  not enough, because a member may have been rolled back or added meanwhile.
+  not enough, because a member may have been rolled back or added meanwhile. It checks this each second, and at a
+  write that has a new format.
 - It reads another node's announcement of a latch (`Announcer`).
 - It accepts a link whose hello has the latch.
 - It is the first to use a feature of this release, or it is a sole node and writes a new format. A sole node latches in
