@@ -27,6 +27,8 @@ TESTS = (
     "tests/property/test_crdt_laws.py",
     "tests/property/test_crdts_codec.py",
 )
+OWN_TESTS = {"crdtmesh.crdts.maps.row": ("tests/property/test_row_histories.py", "tests/property/test_row_model.py")}
+"""Tests that run first for a module. A reused key needs a longer history than the specifications' tests draw."""
 MISFIT = 3
 CAUGHT = 4
 CPU_S = 300
@@ -122,7 +124,10 @@ def main(name: str) -> int:
     sys.meta_path.insert(0, _Finder(fault))
     os.environ["TESTS_HYPOTHESIS_PROFILE"] = "mutations"
     selection = _Selection(_types_of(fault.module.removeprefix("crdtmesh.crdts.")))
-    status = pytest.main(["-x", "-q", "--no-header", "-p", "no:cacheprovider", *TESTS], plugins=[selection])
+    tests = [*OWN_TESTS.get(fault.module, ()), *TESTS]
+    status = pytest.main(
+        ["-x", "-q", "--no-header", "-p", "no:cacheprovider", "-m", "not long", *tests], plugins=[selection]
+    )
     return {pytest.ExitCode.OK: 0, pytest.ExitCode.TESTS_FAILED: CAUGHT}.get(pytest.ExitCode(status), MISFIT)
 
 
