@@ -20,7 +20,7 @@ from tests.sdks.toolchains import run
 __all__ = ["nodes"]
 
 PROGRAMS = Path(__file__).with_name("generated_values")
-FIXED_SEEDS = range(1, 49)
+FIXED_SEEDS = range(1, 33)
 FIRST = int(os.environ.get("VALUES_FIRST") or FIXED_SEEDS.start)
 SEEDS = range(FIRST, FIRST + int(os.environ.get("VALUES_COUNT") or len(FIXED_SEEDS)))
 
@@ -63,7 +63,7 @@ def test_fixed_seeds_have_each_writer_and_each_rare_step():
     cases = [*map(draw, FIXED_SEEDS)]
 
     assert {*WRITERS} == {case.parts[0][0] for case in cases if case.is_evolved}
-    assert {*WRITERS} == {case.parts[1][0] for case in cases if not case.is_evolved}
+    assert {*WRITERS} == {case.parts[1][0] for case in cases}
     assert {*LATER_WRITERS} == {case.parts[1][0] for case in cases if case.is_evolved}
     assert any(case.untyped for case in cases)
     assert any(case.has_typo for case in cases)

@@ -6,9 +6,12 @@ right, and a query with any other use runs on numbers.
 
 from __future__ import annotations
 
+import sqlite3
 from collections.abc import Iterable
-from typing import Final
+from decimal import Decimal
+from typing import Any, Final
 
+from crdtmesh.common.formatted_text import decimal_key, is_decimal
 from crdtmesh.common.state_formats import DECIMAL, Shape
 from crdtmesh.sdk.sql.query_words import BOUNDARIES, COMPARISONS, Words
 
@@ -28,6 +31,19 @@ def may_compare_as_text(words: Words, column: str, shape: Shape, texts: Iterable
     if not mentions:  # read by `*`, and a common table expression can rename such columns
         return "with" in words.all
     return not all(_is_term(words, at) or (shape.kind == DECIMAL and _is_by_value(words, at)) for at in mentions)
+
+
+def has_inexact_float(database: sqlite3.Connection, words: Words, parameters: Iterable[Any]) -> bool:
+    """Whether SQLite would change a float of the query in converting it to the text of a decimal column.
+
+    It writes 450088895128.39 as `450088895128.39002`, which the column's equal decimal is below.
+    """
+    literals = [float(word) for word in words.all if is_decimal(word) and not word.lstrip("-").isdigit()]
+    for number in {*literals, *(each for each in parameters if isinstance(each, float))}:
+        (text,) = database.execute("SELECT CAST(? AS TEXT)", (number,)).fetchone()
+        if text is not None and decimal_key(text) != (False, Decimal(repr(number))):
+            return True
+    return False
 
 
 def _leaves_decimals_alone(shape: Shape, text: str) -> bool:

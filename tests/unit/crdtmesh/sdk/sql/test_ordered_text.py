@@ -119,6 +119,14 @@ def test_text_within_json_is_ordered_against_a_number_only_if_it_is_declared(par
         assert [1] == found(tables, query)
 
 
+@pytest.mark.parametrize("text", ["450088895128.39", "-3407824086157.2", "0.30000000000000004", "9.50"])
+@pytest.mark.parametrize("condition", ["x = {}", "x >= {}", "x <= {}", "x in (1, {})", "x between {0} and {0}"])
+def test_decimal_equals_its_own_digits_as_a_float(text, condition):
+    with tables_with(DECIMAL, text) as tables:
+        assert [0] == found(tables, f"select id from t where {condition.format(text)}")
+        assert [0] == found(tables, f"select id from t where {condition.format('?1')}", float(text))
+
+
 def test_undeclared_text_is_ordered_as_text():
     with tables_with({}, "01067", "10115") as tables:
         assert [1] == found(tables, "select id from t where x > '1' and cast(x as int) > 5 and length(x) > 2")
