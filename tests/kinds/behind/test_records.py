@@ -142,6 +142,41 @@ def test_stop_counts_toward_retention_as_far_as_two_clocks_confirm_it_and_up_to_
     simulate(story, other)
 
 
+def test_stop_does_not_count_beside_a_node_of_the_previous_release():
+    async def story(cluster):
+        for name in NODES:
+            cluster.latest[name].engine.replica.use_gate(lambda: False)
+        await sales(cluster, "n1", retention="2d").append(1)
+        await cluster.advance("4m")
+        await night(cluster, "3d")
+
+        assert [1] == await values(sales(cluster, "n1"))
+
+    simulate(story, other)
+
+
+@pytest.mark.parametrize("delay_s", [0, 0.7])
+def test_retry_in_the_first_second_of_a_node_that_has_lost_its_disk_is_applied_once(delay_s):
+    async def story(cluster):
+        def sell():
+            return cluster.client("n3", timeout=30).counter(SHOP, "sold").increment(operation_id="sale-7")
+
+        await cluster.fill(2)
+        await sell()
+        await cluster.wait(1)
+        cluster.crash("n3")
+        cluster.replace_disk("n3")
+        cluster.restart("n3")
+        await cluster.wait(delay_s)
+        while isinstance(await outcome(sell()), CallError):
+            await cluster.wait(0.05)
+        await cluster.wait(10)
+
+        assert 1 == (await cluster.client("n1").state.get(SHOP, "sold")).value
+
+    simulate(story, other)
+
+
 def test_step_of_all_clocks_within_a_run_removes_nothing():
     async def story(cluster):
         await sales(cluster, "n1", retention="2d").append(1)

@@ -128,6 +128,37 @@ def test_append_on_both_sides_is_read_and_followed_once_after_seals():
     assert expected == sorted(early + farm.follow("a", cursor)[0])
 
 
+def test_cursor_moves_past_a_second_copy_so_that_it_stays_skipped_once_the_first_is_removed():
+    farm = Farm("a", "b")
+    for name in farm.names:
+        farm.append(name, [1], request=b"bill")
+    _, _, cursor = farm.follow("a")
+    follower = Follower(HEAD, cursor)
+    follower.take(farm.index("a"), 0)
+    farm.sync()
+    batch = follower.take(farm.index("a"), 0)
+    first = [block for block in farm.index("a").blocks.values() if block.writer.node == "a"]
+    removal.remove_blocks(farm.index("a"), farm.writer("a"), first)
+
+    assert [] == batch.records
+    assert ([], 0) == farm.follow("a", batch.cursor)[:2]
+
+
+def test_second_copy_after_a_gap_does_not_let_later_records_pass_the_gap():
+    farm = Farm("a", "b")
+    farm.append("b", [1], request=b"bill")
+    _, _, cursor = farm.follow("b")
+    farm.append("a", [0])
+    farm.append("a", [1], request=b"bill", wall_ms=2 * HOUR_MS)
+    farm.append("a", [2], wall_ms=2 * HOUR_MS)
+    later = max(farm.index("a").blocks.values(), key=lambda block: block.spans)
+    farm.mesh.update("b", later.key, *[Operation("put", item) for item in farm.mesh.value("a", later.key).items()])
+
+    assert [] == farm.follow("b", cursor)[0]
+    farm.sync()
+    assert [0, 2] == farm.follow("b", cursor)[0]
+
+
 def test_greater_copy_is_read_once_the_lesser_is_removed():
     farm = Farm("a", "b")
     farm.append("a", [5 * DAY_MS], request=b"bill")
