@@ -7,10 +7,11 @@ sides of a partition have appended, each *copy* stays stored, and readers skip a
 import hashlib
 import struct
 from collections.abc import Iterable, Sequence
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
+
+import msgpack
 
 from crdtmesh.common.sqlite_memory import MemoryDatabase
-from crdtmesh.crdts.core import values
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.replication.outputs import EntryKey
 
@@ -48,11 +49,15 @@ def request_digest(
 
     The records count, because a program may use an id again for other records after ten minutes.
     """
-    digest = hashlib.blake2b(values.encode((head.system, head.key, operation_id, str(retention_ms))))
-    for at_ms, key, value in records:
-        digest.update(values.encode((at_ms, key)))
-        digest.update(values.encode(value))
-    return digest.digest()
+    canonical = [(at_ms, key, _sorted(value)) for at_ms, key, value in records]
+    return hashlib.blake2b(msgpack.packb((head.system, head.key, operation_id, retention_ms, canonical))).digest()
+
+
+def _sorted(value: Any) -> Any:
+    """Sorts the keys of all maps, because a retry may have them in another order."""
+    if isinstance(value, dict):
+        return {key: _sorted(value[key]) for key in sorted(value)}
+    return [_sorted(each) for each in value] if isinstance(value, tuple) else value
 
 
 def part_digest(request: bytes, start: int, count: int) -> bytes:

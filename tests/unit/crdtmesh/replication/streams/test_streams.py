@@ -105,7 +105,7 @@ def test_stored_receipts_and_stops_stay_as_released():
     farm.append("a", [5, 7], request=request)
     farm.sweep("a", 9, stop=sweep.Stop(100, 1_000))
     (block,) = farm.index("a").blocks.values()
-    digest = bytes.fromhex("111be342c9c97c05d8e3f90641499fe5")
+    digest = bytes.fromhex("dee7b210a282de06e004b679a42972ae")
 
     assert (digest + bytes(8) + (1).to_bytes(8) + bytes(8),) == farm.mesh.value("a", block.key)["appends/0"]
     assert {"clock": (9, "a"), "stops": (100, 1_000, "a")} == farm.mesh.value("a", HEAD)
