@@ -108,6 +108,26 @@ def test_follower_keeps_the_order_of_a_node_that_sends_its_backlog_slowly():
     simulate(story, other)
 
 
+@pytest.mark.parametrize("level", ["majority", "all"])
+def test_deletion_at_a_level_finds_an_entry_that_two_returning_nodes_lack(level):
+    async def story(cluster):
+        for name in ("n2", "n3"):
+            cluster.stop(name)
+        await cluster.wait(15)
+        await cluster.store("n1", 2, SHOP)
+        names = [f"sold-{number}" for number in range(16)]
+        for name in names:
+            await cluster.client("n1").counter(SHOP, name).increment()
+        cluster.limit_links(500_000)
+        cluster.restart("n2")
+        await cluster.bring_back("n3")
+        state = cluster.client("n3", timeout=30).state
+
+        assert all(await asyncio.gather(*[state.delete(SHOP, name, "PNCounter", write=level) for name in names]))
+
+    simulate(story, other)
+
+
 def test_late_retry_at_a_majority_waits_for_its_records():
     async def story(cluster):
         def pay(**options):
