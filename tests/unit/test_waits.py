@@ -14,7 +14,10 @@ WAITS = {
     "edge/deletion.py": ["The paced messages before a deletion, whose handler may itself be deleting"],
     "edge/grpc_api/actors/answer_watch.py": ["A pause between two reads"],
     "edge/grpc_api/actors/history.py": ["A long poll, which returns an empty page"],
-    "engine/catch_up.py": ["The read before a deletion, which then fails if the entry is owed"],
+    "engine/catch_up.py": [
+        "The read before a deletion or the write of a row, which then fails if the entry is owed",
+        "A joining node's read of operation ids, without which a retry is one at a node that lacks the first attempt",
+    ],
     "runtime/durable/control/call_commands.py": [
         "A list, which names the silent peers",
         "The retry or skip of a projection's event, which changes nothing if it is not found",
