@@ -15,7 +15,7 @@ from crdtmesh.sdk.transport.in_process import polling
 from crdtmesh.testing.cluster.deployment import Deployment
 from crdtmesh.testing.cluster.simulation import CALM_NS, Simulation
 from crdtmesh.testing.cluster.stuck_projections import stuck_projections
-from crdtmesh.testing.cluster.world.scheduler import SECOND_NS
+from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS
 from crdtmesh.testing.system.kit import NotSettled
 
 _START_POLL_S: Final = 0.1
@@ -102,11 +102,15 @@ def _is_pending(simulation: Simulation, call: KeptCall, began_ns: int) -> bool:
     if call.phase == "given up" or call.times:
         return False
     wait_ms = call.at_ms - simulation.true_ms()
+    patience_ns = CALM_NS
     if wait_ms > 0 and call.phase != "running":
-        return bool(call.reason) and wait_ms < _RETRY_MS_MAX
-    # Work that is due but has not moved for so long waits for the test: it is paused, or its host or majority is away.
+        if not call.reason or wait_ms >= _RETRY_MS_MAX:
+            return False
+        patience_ns += _RETRY_MS_MAX * MILLISECOND_NS
+    # Work that has reached no handler for so long waits for the test: it is paused, no host can read it, or its host or
+    # majority is away.
     moved_ns = max(simulation.last_work_ns, began_ns)
-    return simulation.scheduler.now_ns < max(moved_ns + CALM_NS, simulation.calm_at_ns)
+    return simulation.scheduler.now_ns < max(moved_ns + patience_ns, simulation.calm_at_ns)
 
 
 async def _listed(
