@@ -82,6 +82,7 @@ COMMANDS = (
     "state compare-and-set shop/seat NEW free",
     """state batch --system shop '[["stock", "PNCounter", "increment", 1]]'""",
     "state reclaim --dry-run",
+    "table formats shop/lines --set NEW=decimal",
     "stream append shop/scans 1",
     "stream read shop/scans",
     "stream trim shop/scans --all",
@@ -127,6 +128,7 @@ PATH_VALUES = {"system": "shop", "key": "stock", "name": "log", "id": "0" * 32, 
 # The routes come from the OpenAPI document. These need a query or a body.
 QUERIES = {
     "get calls": "?seconds=0",
+    "delete streams/{system}/{name}": "?all=true",
     "get events": "?entry_system=shop&entry_key=order%1Fo7",
     "get state/{system}": "?limit=5",
     **{f"get {view}/{{system}}/{{key}}": ORDER for view in ("state", "explain", "changes", "history")},
