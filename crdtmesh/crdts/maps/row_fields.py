@@ -15,7 +15,9 @@ from crdtmesh.crdts.errors import InvalidOperation, shorten
 STEP: Final = "\x1f"
 """Separates the names in a path."""
 
-_ANY_KEY: Final = "*"
+ANY_KEY: Final = "*"
+"""Stands for each key of a map, and for the further fields of a class that takes any."""
+
 _OPTIONAL: Final = ""
 
 # How many different sets of fields are compared with each stored item of a list. Each member of a union has its own.
@@ -35,7 +37,8 @@ def with_undeclared(fields: dict[str, Any], row: Mapping[str, Any], known: froze
     if not nested:
         return fields
     tree = _tree(known)
-    return fields | {name: _merged(name, row[name], fields[name], tree[name]) for name in nested if name in tree}
+    below = {name: tree.get(name if name in tree or name in known else ANY_KEY) for name in nested}
+    return fields | {name: _merged(name, row[name], fields[name], paths) for name, paths in below.items() if paths}
 
 
 def is_equal(stored: Any, given: Any) -> bool:
@@ -103,9 +106,9 @@ class _Projection:
         return {name: self._inner(name).of(old[name]) if _below(tree, name) else old[name] for name in names}
 
     def _inner(self, name: str) -> _Projection:
-        step = name if name in self._tree else _ANY_KEY
+        step = name if name in self._tree else ANY_KEY
         if step not in self._below:
-            written = [item for each in self._objects for key, item in each.items() if step in (key, _ANY_KEY)]
+            written = [item for each in self._objects for key, item in each.items() if step in (key, ANY_KEY)]
             self._below[step] = _Projection(self._tree[step], written)
         return self._below[step]
 
@@ -122,16 +125,17 @@ def _objects_in(items: Iterable[Any]) -> list[Mapping[str, Any]]:
 
 def _below(tree: _Tree, name: str) -> _Tree | None:
     """Returns the paths below a field, or below each value of a map."""
-    below: _Tree | None = tree.get(name, tree.get(_ANY_KEY))
+    below: _Tree | None = tree.get(name, tree.get(ANY_KEY))
     return below if below and (len(below) > 1 or _OPTIONAL not in below) else None
 
 
 def _is_current(old: Mapping[str, Any], written: Iterable[str], tree: _Tree) -> bool:
     """Whether a stored object is a record of the class that has the `written` fields, and not an earlier form of it."""
-    if _ANY_KEY in tree:
+    if ANY_KEY in tree:
         return False
     names = [name for name in written if name != _OPTIONAL]
     declared = [name for name in names if name in tree]
-    if names and not declared:  # a union has another kind of object here
+    may_be_empty = not names and any(_OPTIONAL in below for below in tree.values())
+    if not (declared or may_be_empty):  # a union has another kind of object here
         return False
     return all(name in old or _OPTIONAL in tree[name] for name in declared)

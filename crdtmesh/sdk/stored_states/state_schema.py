@@ -23,6 +23,7 @@ from crdtmesh.sdk.values.type_hints import (
     is_typed_dict,
     members_of,
     pydantic_fields,
+    takes_further_fields,
 )
 from crdtmesh.wire import payloads
 from crdtmesh.wire.model_notes import is_model
@@ -65,7 +66,7 @@ def written_paths(annotation: Any) -> frozenset[str]:
         kind, properties = class_of(record), writer.definitions[str(number)].get("properties", {})
         for key in properties.keys() & getattr(kind, "__optional_keys__", ()):
             properties[key] = {"anyOf": [properties[key], {"properties": {"": {}}}]}
-        if is_model(kind) and kind.model_config.get("extra") == "allow":  # it carries all other fields itself
+        if takes_further_fields(kind):  # it carries all other fields itself
             properties["*"] = {}
     return declared_paths(json.dumps(schema, default=repr))
 

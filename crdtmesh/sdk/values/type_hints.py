@@ -33,6 +33,11 @@ def extra_items_of(kind: Any) -> Any:
     return None if hint[""] is typing.Never else without_aliases(hint[""])
 
 
+def takes_further_fields(kind: Any) -> bool:
+    """Whether a model or a TypedDict keeps the fields that it does not declare."""
+    return kind.model_config.get("extra") == "allow" if is_model(kind) else extra_items_of(kind) is not None
+
+
 def has_fields(kind: Any) -> bool:
     """Whether an annotation is a dataclass, TypedDict or Pydantic model."""
     return isinstance(kind, type) and (is_typed_dict(kind) or sent_fields(kind) is not None)

@@ -13,6 +13,7 @@ from crdtmesh.sdk import evolves
 from crdtmesh.sdk.handles.row_format import RowFormat
 from crdtmesh.sdk.handles.row_memory import RowMemory
 from crdtmesh.testing import simulated
+from crdtmesh.wire.payloads import PayloadError
 from tests.unit.crdtmesh.sdk.handles.tables import at, idle
 
 
@@ -40,6 +41,14 @@ class Open(pydantic.BaseModel, extra="allow"):
 class Flat(TypedDict):
     street: str
     unit: NotRequired[str]
+
+
+class OpenFlat(TypedDict, extra_items=int):
+    street: str
+
+
+class Sparse(TypedDict, total=False):
+    street: str
 
 
 ELM, ASH = {"street": "Elm"}, {"street": "Ash"}
@@ -76,6 +85,10 @@ def written(kind, stored, value, dropped=(), name="update"):
         (Address | Line, ELM | GATE, {"count": 2}, {"count": 2}),
         (Open, ELM | GATE, ASH, ASH),
         (list[Open], [ELM | GATE], [ASH], (ASH,)),
+        (OpenFlat, ELM | GATE, ELM, ELM),
+        (list[OpenFlat], [ELM | GATE, ASH], [ASH], (ASH,)),
+        (Address | dict[str, int], GATE, {}, {}),
+        (Sparse, ELM | GATE, {}, GATE),
         (Flat, ELM | GATE, ELM | {"unit": "b"}, ELM | GATE | {"unit": "b"}),
         (Flat, ELM | GATE | {"unit": "b"}, ELM, ELM | GATE),
     ],
@@ -102,6 +115,45 @@ def test_change_of_a_list_with_fields_of_another_release_is_refused(kind, stored
 def test_dropped_path_is_removed():
     assert ASH == written(Address, ELM | GATE, ASH, ["x.gate"])
     assert (ASH,) == written(list[Address], [ELM | GATE], [ASH], ["x.gate"])
+
+
+class OpenModel(pydantic.BaseModel, extra="allow"):
+    id: str
+
+
+class OpenDict(TypedDict, extra_items=int):
+    id: str
+
+
+class Places(TypedDict, extra_items=Address):
+    id: str
+
+
+@pytest.mark.slow
+@simulated(idle, seeds=[1], count=1)
+async def test_class_that_takes_further_fields_adds_and_finds_them(cluster):
+    for kind in (OpenModel, OpenDict):
+        table, key = at(cluster, "n1", kind), kind.__name__
+        await table.insert_many([kind(id=key, a=1), kind(id=f"bare {key}")])
+        await table.update(key, b=2)
+        await table.save(kind(id=key, a=1, c=3), was=kind(id=key, a=1))
+        await table.insert(kind(id=key, d=4), if_exists="overwrite")
+        assert [kind(id=key, a=1, b=2, c=3, d=4)] == [row async for row in table.where(d=4)]
+        await table.delete(key)
+
+
+def test_further_field_keeps_the_nested_fields_of_other_releases():
+    state = State(ROW, ReplicaTable(), replica_id=bytes(16))
+    state.apply(Operation("insert", ({"id": "a", "home": ELM | GATE},)))
+    state.apply(Operation("update", ({"home": ASH}, RowFormat("t", Places, "id", {}, ()).known)))
+    assert ASH | GATE == state.value["home"]
+
+
+def test_further_field_cannot_take_the_stored_name_of_a_declared_one():
+    rows = RowFormat("t", OpenModel, "id", {"id": "code"}, ())
+    assert {"code": "a", "size": 1} == rows.stored(OpenModel(id="a", size=1))
+    with pytest.raises(PayloadError, match="'code' is the stored name"):
+        rows.stored(OpenModel(id="a", code="b"))
 
 
 @dataclass
