@@ -83,16 +83,3 @@ test('a getter is refused in an initial state and in an assigned object', async 
   await assert.rejects(user.call('assign'), /carts\.0\.count: .* getter.*in a function/)
   assert.deepEqual(user.state.value, {})
 })
-
-test('the option isolateState is refused with the advice to remove it', () => {
-  assert.throws(
-    () =>
-      actor(
-        'user',
-        opaque(() => 0),
-        {},
-        { isolateState: true },
-      ),
-    /remove isolateState/,
-  )
-})

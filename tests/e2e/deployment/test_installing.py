@@ -12,6 +12,7 @@ import os
 import re
 import subprocess
 import sys
+from collections.abc import Callable
 from pathlib import Path
 
 import aiohttp
@@ -38,15 +39,19 @@ def git_address(folder: Path) -> str:
     return f"git+file://{folder}/crdtmesh.git"
 
 
-@pytest.fixture(params=[source_archive, git_address])
-def installed(request: pytest.FixtureRequest, tmp_path: Path) -> Path:
-    """The folder that contains the installed packages."""
-    install = [sys.executable, "-m", "pip", "install", "--quiet", "--no-deps", "--no-build-isolation", "--no-compile"]
-    subprocess.run([*install, "--target", tmp_path / "packages", request.param(tmp_path)], check=True)
-    return tmp_path / "packages"
+def install(source: Callable[[Path], str], folder: Path) -> Path:
+    """Returns the folder that contains the installed packages."""
+    command = [sys.executable, "-m", "pip", "install", "--quiet", "--no-deps", "--no-build-isolation", "--no-compile"]
+    subprocess.run([*command, "--target", folder / "packages", source(folder)], check=True)
+    return folder / "packages"
 
 
-@pytest.mark.parametrize("installed", [source_archive], indirect=True)
+@pytest.fixture(scope="module")
+def installed(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """An installation from a source archive. The tests share it, and so its byte code."""
+    return install(source_archive, tmp_path_factory.mktemp("installed"))
+
+
 async def test_a_new_project_passes_its_test_and_runs_its_actor(installed: Path, tmp_path: Path) -> None:
     environment = {"PYTHONPATH": str(installed), "PYTHONSAFEPATH": "1"}
     project = tmp_path / "my-inn"
@@ -144,9 +149,11 @@ async def test_a_new_project_with_a_contract_passes_its_tests_and_serves_once_in
             await node.stop()
 
 
-async def test_an_installed_node_serves_calls_and_pages(installed: Path, tmp_path: Path) -> None:
+@pytest.mark.parametrize("is_from_git", [False, True])
+async def test_an_installed_node_serves_calls_and_pages(installed: Path, tmp_path: Path, is_from_git: bool) -> None:
+    installed = install(git_address, tmp_path) if is_from_git else installed
     # This module name exists nowhere else, so a reply proves that the installed packages were used.
-    (installed / "crdtmesh" / "examples" / "shops.py").rename(installed / "installed_shops.py")
+    (installed / "crdtmesh" / "examples" / "shops.py").copy(installed / "installed_shops.py")
     node = LocalNode(
         "home",
         tmp_path,
