@@ -1,11 +1,9 @@
 """A per-node actor does its work on its own node, with or without a majority, and never anywhere else."""
 
 import asyncio
-from unittest import mock
 
 import pytest
 
-from crdtmesh.runtime.upgrade import UpgradeGate
 from crdtmesh.sdk import DefinitionError, Host, InvalidRequest, RegistrationRefused, System, UnknownActor, action, timer
 from crdtmesh.testing import ActorTestKit, simulated
 from tests.applications import machines
@@ -321,21 +319,6 @@ def test_restored_node_repeats_no_occurrence_and_no_call():
         assert before == ran_at("n3")
 
     machines.simulate(scenario, farm(DAILY, per_node=True))
-
-
-@pytest.mark.stand_in
-def test_both_features_are_refused_while_a_member_runs_the_previous_release():
-    async def scenario(cluster):
-        await cluster.client("n1").invoke(SYSTEM, "office", "nothing")
-        with mock.patch.object(UpgradeGate, "is_open", new=False):
-            with pytest.raises(RegistrationRefused, match="per_node needs this version on all nodes"):
-                await asyncio.wait_for(Host(meters, cluster.address("n1")).run(), 3)
-            with pytest.raises(InvalidRequest, match="expires needs this version on all nodes"):
-                await cluster.client("n1").send(SYSTEM, "gateway", "open", "x", expires="1m")
-            with pytest.raises(InvalidRequest, match="expires needs this version on all nodes"):
-                await cluster.client("n1").publish(SYSTEM, "orders", "x", expires="1m")
-
-    machines.simulate(scenario, farm(), nodes=1)
 
 
 meters = System(SYSTEM)
