@@ -8,7 +8,7 @@ build_go() { background go env CGO_ENABLED=0 GOTOOLCHAIN=local go -C sdks/go vet
 # One test file for each language. A failure of `go vet` is ignored here because the tests report it.
 sdks() {
     finish go >/dev/null || true
-    pytest -n 3 --dist loadfile tests/sdks
+    pytest -n logical --dist loadfile "${NOT_LONG[@]}" tests/sdks
 }
 
 # Without the control plane's programs, the tests say what is missing and are skipped.
@@ -24,20 +24,20 @@ background control-plane scripts/kubernetes_programs.sh
 
 # The stages with real processes wait for much of their time. Pure computation fills those gaps.
 COMPUTING=("${PYTEST[@]}" -n logical --dist worksteal)
-background computing "${COMPUTING[@]}" -m "not long" \
+background computing "${COMPUTING[@]}" "${NOT_LONG[@]}" \
     tests/{simulation,property,attacks,applications} "${QUICK_SEEDED[@]/#/--ignore=}"
 scripts/test.sh
-background editors "${PYTEST[@]}" -m "not long" tests/editors
-stage "slow unit tests" pytest -n 2 --dist worksteal -m slow tests/unit
+background editors "${PYTEST[@]}" "${NOT_LONG[@]}" tests/editors
+stage "slow unit tests" pytest -n logical --dist worksteal -m "slow and not long" tests/unit
 # The interop tests mostly wait for real agents, so they come first and overlap with the rest.
 stage "contract, conformance, interop" \
-    pytest -n 3 --dist loadscope --no-loadscope-reorder tests/interop tests/contract tests/conformance
-stage "e2e" e2e -m "not long" tests/together tests/e2e "${QUICK_E2E[@]/#/--ignore=}"
+    pytest -n logical --dist loadscope --no-loadscope-reorder "${NOT_LONG[@]}" tests/interop tests/contract tests/conformance
+stage "e2e" e2e "${NOT_LONG[@]}" tests/together tests/e2e "${QUICK_E2E[@]/#/--ignore=}"
 # These tests give a host process only 5 s to start, so they must not run beside the browser.
-stage "previous release" "$PYTHON" -m tests.previous --part sdk --changed
+stage "previous release" "$PYTHON" -m tests.previous --part sdk --changed --quick --workers logical
 background seeds "${COMPUTING[@]}" -m "slow and not long" "${QUICK_SEEDED[@]}"
-stage "ordinary programs" pytest -n 2 --dist worksteal -m "not long" tests/programs
-stage "stores" e2e tests/stores
+stage "ordinary programs" pytest -n logical --dist worksteal "${NOT_LONG[@]}" tests/programs
+stage "stores" e2e "${NOT_LONG[@]}" tests/stores
 stage "previous release, planted check" "$PYTHON" -m tests.previous --planted
 beside web env PYTHON="$(realpath -s "$PYTHON")" tests/page/run.sh
 stage "kubernetes" kubernetes

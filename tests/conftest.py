@@ -7,6 +7,7 @@ import os
 import signal
 import tempfile
 import zlib
+from collections import defaultdict
 from collections.abc import Generator, Iterator
 from pathlib import Path
 from typing import Any
@@ -44,6 +45,22 @@ settings.register_profile(
     "mutations", deadline=None, derandomize=True, phases=[Phase.generate], suppress_health_check=list(HealthCheck)
 )
 settings.load_profile(os.environ.get("TESTS_HYPOTHESIS_PROFILE", "ci"))
+
+
+@pytest.hookimpl(tryfirst=True)  # before `-m` selects
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """Marks all but a sample of the cases of each `sampled` test as `long`.
+
+    The cases are chosen by a hash, because every nth case of a product could have the same value of one parameter.
+    """
+    cases: defaultdict[str, list[pytest.Item]] = defaultdict(list)
+    for item in items:
+        if item.get_closest_marker("sampled") and not item.get_closest_marker("long"):
+            cases[item.nodeid.partition("[")[0]].append(item)
+    for found in cases.values():
+        (count,) = next(found[0].iter_markers("sampled")).args
+        for item in sorted(found, key=lambda case: zlib.crc32(case.name.encode()))[count:]:
+            item.add_marker(pytest.mark.long)
 
 
 def pytest_collection_finish() -> None:

@@ -56,11 +56,15 @@ jobs:
       - run: (crdtmesh up 2>&1 || true) | grep WSL
 
   all:
+    strategy:
+      fail-fast: false
+      matrix:
+        command: [.ci/run, make test-long TESTS_REQUIRE_TOOLS=1]
     runs-on: ubuntu-latest
     container:
       image: python:3.15-bookworm
       options: --init --privileged # tests create network namespaces
-    timeout-minutes: 60
+    timeout-minutes: 150
     steps:
       - uses: actions/checkout@v5
         with:
@@ -73,16 +77,4 @@ jobs:
         with:
           node-version: 26
       - uses: mamba-org/setup-micromamba@v3
-      - run: .ci/run
-
-  long:
-    runs-on: ubuntu-latest
-    timeout-minutes: 45
-    env:
-      TESTS_REQUIRE_TOOLS: "1"
-    steps:
-      - uses: actions/checkout@v5
-      - uses: actions/setup-python@v6
-        with:
-          python-version-file: .python-version
-      - run: make test-long PYTHON=python
+      - run: ${{ matrix.command }}

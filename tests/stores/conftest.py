@@ -26,9 +26,9 @@ def servers():
         yield server_of
 
 
-@pytest.fixture(params=list(SERVERS))
+@pytest.fixture(params=["postgresql", pytest.param("mariadb", marks=pytest.mark.long)])
 def database(request, servers, tmp_path):
-    """A `Stand` (a test store location) in each database server."""
+    """A `Stand` (a test store location) in each database server. The tests of `stand` cover MariaDB in CI."""
     with contextlib.closing(Stand(tmp_path / "data", servers(request.param))) as made:
         yield made
 
