@@ -17,6 +17,7 @@ PINNED = {f"pinned-{file.stem}": from_source(file.read_text()) for file in Path(
 APPLICATIONS = DRAWN | PINNED
 
 
+@pytest.mark.sampled(3)
 @pytest.mark.parametrize("name", sorted(APPLICATIONS))
 def test_generated_application_violates_no_rule(name):
     application = APPLICATIONS[name]
@@ -26,6 +27,7 @@ def test_generated_application_violates_no_rule(name):
     assert history.is_complete
 
 
+@pytest.mark.sampled(3)
 @pytest.mark.parametrize("regression", REGRESSIONS, ids=lambda each: each.name)
 def test_program_of_a_fault_violates_its_rule_only_while_the_fault_is_open(regression):
     violations, history = judge(regression.application)
@@ -36,6 +38,7 @@ def test_program_of_a_fault_violates_its_rule_only_while_the_fault_is_open(regre
         assert [] == violations, history.story()
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.stand_in
 @pytest.mark.parametrize("bug", BUGS, ids=lambda bug: bug.plant.__name__)
 def test_program_of_a_fault_catches_its_planted_bug(bug):

@@ -102,6 +102,7 @@ def test_node_with_part_of_the_data_waits_for_its_source_also_after_a_restart():
     simulate(scenario)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("work", HELD_WORK)
 def test_work_that_times_out_at_an_incomplete_node_frees_its_actor_and_stores_nothing(work):
     async def scenario(cluster, machines):
@@ -136,6 +137,7 @@ def test_node_that_never_met_the_source_waits_for_it_too():
     simulate(scenario)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(("node", "expected_nodes"), [("n1", 3), ("n2", 0)])
 def test_removal_of_the_source_at_one_node_ends_all_waits_with_a_warning(node, expected_nodes):
     async def scenario(cluster, machines):
@@ -152,6 +154,7 @@ def test_removal_of_the_source_at_one_node_ends_all_waits_with_a_warning(node, e
     simulate(scenario)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("settings", [{"votes": False}, {"voters_max": 3}])
 def test_node_that_does_not_register_by_itself_replaces_its_removed_source(settings):
     async def scenario(cluster, machines):
@@ -228,6 +231,7 @@ def test_abandoned_join_delays_expiry_until_the_peer_is_removed():
     simulate(scenario)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("non_voters", "voters"),
     [(["n1"], ["n3"]), (["n1", "n2"], ["n3"]), (["n1"], ["n2", "n3"])],
@@ -253,6 +257,7 @@ def test_non_voter_removes_the_last_voters_only_by_force(non_voters, voters):
     simulate(scenario, absent={"n1", "n2"}.difference(voters))
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("absent", "non_voters", "lost"),
     [(["n1"], [], ["n2"]), ([], [], ["n1", "n2"]), (["n1"], ["n1"], ["n2"]), (["n1"], ["n1"], ["n2", "n1"])],
@@ -277,6 +282,7 @@ def test_restored_voter_counts_once_all_other_voters_are_removed(absent, non_vot
     simulate(scenario, absent)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("source_votes", [True, False])
 def test_voter_with_a_new_disk_counts_once_its_only_source_is_removed(source_votes):
     async def scenario(cluster, machines):
@@ -298,6 +304,7 @@ def test_voter_with_a_new_disk_counts_once_its_only_source_is_removed(source_vot
     simulate(scenario)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(("offline_s", "expected"), [(0.5, ["old", "missed", "new"]), (60, ["old", "new"])])
 def test_local_writer_at_a_restarted_node_waits_briefly_for_links(offline_s, expected):
     async def scenario(cluster, machines):
@@ -317,6 +324,7 @@ def test_local_writer_at_a_restarted_node_waits_briefly_for_links(offline_s, exp
     simulate(scenario, absent=())
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("timeout_s", [0.25, 1])
 def test_local_writer_meets_a_short_timeout_after_an_offline_restart(timeout_s):
     async def scenario(cluster, machines):
@@ -331,6 +339,7 @@ def test_local_writer_meets_a_short_timeout_after_an_offline_restart(timeout_s):
     simulate(scenario, absent=())
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(("sleeper", "other"), [("n1", "n2"), ("n2", "n3"), ("n3", "n1")])
 def test_local_writer_keeps_what_was_written_during_each_sleep_of_a_node(sleeper, other):
     async def scenario(cluster, machines):

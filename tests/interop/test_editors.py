@@ -148,6 +148,7 @@ async def people(socket: ClientWebSocketResponse) -> list[str]:
     return [state.text for state in read_states(message.update)]
 
 
+@pytest.mark.long
 @npm.needs_node
 async def test_text_of_an_editor_that_was_created_twice_is_saved(
     pair: tuple[LocalNode, LocalNode], editors: Editors

@@ -43,6 +43,7 @@ def stored(updates):
     return state.value
 
 
+@pytest.mark.sampled(4)
 @pytest.mark.parametrize("keeps_deleted", [False, True])
 @pytest.mark.parametrize("arrival", ["in order", "shuffled", "stored"])
 def test_connected_new_and_returning_editors_get_the_written_values(histories, read_by_yjs, arrival, keeps_deleted):

@@ -29,6 +29,7 @@ async def invoke_all(client, kinds, action, **options):
     return dict(zip(kinds, results, strict=True))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("absence", ["sleep", "crash"])
 def test_returning_node_keeps_what_was_written_in_its_absence(absence):
     async def scenario(cluster):
@@ -50,6 +51,7 @@ def test_returning_node_keeps_what_was_written_in_its_absence(absence):
     simulate(scenario, release(Called, STATEFUL), nodes=3)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("timeout_s", [0.25, 1])
 def test_kind_that_needs_no_majority_meets_a_short_timeout_at_a_node_that_returns_alone(timeout_s):
     kinds = [kind for kind in KINDS if kind.state is not dict or kind.family == "local"] + [PER_NODE]
@@ -68,6 +70,7 @@ def test_kind_that_needs_no_majority_meets_a_short_timeout_at_a_node_that_return
     simulate(scenario, release(Called, kinds), nodes=3)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("kind", AT_MAJORITY, ids=lambda kind: kind.name)
 def test_cancelled_call_does_not_run_if_its_node_crashes_after_the_reply(kind):
     async def scenario(cluster):

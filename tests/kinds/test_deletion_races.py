@@ -48,11 +48,13 @@ async def delete_around_the_work(cluster, kind):
     return instances, {entry.name async for entry in client.state.list("shop")}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kind", ["cron", "timer"])
 def test_occurrence_runs_before_the_deletion_or_not_at_all(kind):
     assert (set(), set()) == simulate(subscriptions(kind, dict), delete_around_the_work, kind, count=3)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kind", ["cron", "timer"])
 def test_occurrence_does_not_revive_a_crdt_instance(kind):
     instances, _ = simulate(subscriptions(kind, ORSet), delete_around_the_work, kind, count=3)
@@ -60,6 +62,7 @@ def test_occurrence_does_not_revive_a_crdt_instance(kind):
     assert set() == instances
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(("kind", "state"), [("message", dict), ("delayed", dict), ("delayed", ORSet)])
 def test_waiting_work_that_creates_an_instance_again_also_lists_it(kind, state):
     instances, states = simulate(subscriptions(kind, state), delete_around_the_work, kind, count=3)

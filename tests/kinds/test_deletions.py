@@ -27,6 +27,7 @@ async def needs_majority(request):
     return False
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("earlier_calls", [0, 30], ids=["new client", "fast path"])
 def test_only_a_state_that_is_written_at_a_majority_cannot_be_deleted_offline(earlier_calls):
     async def scenario(cluster):
@@ -91,6 +92,7 @@ def test_busy_client_deletes_entries_that_its_node_lacks():
     simulate(scenario, release(Called, [SINGLE_WRITER]), nodes=3)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("nodes", [1, 3])
 def test_deletion_in_a_system_without_entries_finds_nothing(nodes):
     async def scenario(cluster):
@@ -160,6 +162,7 @@ async def migrate_all(client, parent):
     assert 0 == migration.failed_count
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("nodes", [1, 3])
 @pytest.mark.parametrize("command", [rebuild_all, migrate_all])
 def test_command_for_a_template_does_not_recreate_an_instance_that_is_deleted_after_its_listing(command, nodes):

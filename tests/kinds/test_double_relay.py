@@ -114,6 +114,7 @@ def booked_after_two_relays(way, monkeypatch, meanwhile=None, afterwards=None):
     return simulate(ordering(), scenario, count=3)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("way", WAYS)
 def test_call_that_is_relayed_on_both_sides_is_applied_once(way, monkeypatch):
     assert sorted([way, "later"]) == booked_after_two_relays(way, monkeypatch)
@@ -123,6 +124,7 @@ async def drop_all(client):
     await client.drop_calls(*[each.id for each in await client.kept_calls()])
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("remove", "others"),
     [
@@ -179,6 +181,7 @@ def test_operation_id_is_used_again_for_a_call_whose_fixed_time_has_just_passed(
     assert ["reminder", "reminder"] == sent
 
 
+@pytest.mark.long
 def test_occurrence_that_ran_under_a_wrong_clock_runs_again_at_its_time():
     system, sent = shop()
 

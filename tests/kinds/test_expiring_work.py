@@ -88,6 +88,7 @@ async def test_effect_has_its_own_expiry_and_does_not_inherit_one(cluster):
     assert ["kept"] == ran_at()
 
 
+@pytest.mark.long
 @on_farm()
 async def test_forward_expires_with_its_call(cluster):
     pumps = System(SYSTEM)
@@ -124,6 +125,7 @@ async def test_work_that_cannot_expire_is_refused(cluster):
     assert [] == RAN
 
 
+@pytest.mark.long
 def test_call_that_was_applied_before_a_crash_is_no_dead_letter():
     system = System(SYSTEM)
 

@@ -96,6 +96,7 @@ CASES = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("case", CASES)
 def test_both_sides_of_a_partition_keep_their_first_words(case):
     prepare, write, show, title = CASES[case]

@@ -148,6 +148,7 @@ ONCE = dict.fromkeys([*FINISHED, *REFUSED, "second nested"], 1)
 FIRST_ACTORS = {"cashier": len(REFUSED), "desk": len(REFUSED) - 1, "ledger": len(REFUSED) - 1}
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("first", FIRST_ACTORS)
 def test_retry_without_the_field_repeats_no_request(first):
     async def scenario(cluster):
@@ -161,6 +162,7 @@ def test_retry_without_the_field_repeats_no_request(first):
     simulate(release(is_new=True, fails=True), scenario)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("first", FIRST_ACTORS)
 def test_retry_with_the_field_repeats_no_request_of_an_attempt_without_it(first):
     async def scenario(cluster):
@@ -173,6 +175,7 @@ def test_retry_with_the_field_repeats_no_request_of_an_attempt_without_it(first)
     simulate(release(is_new=True, fails=True), scenario)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("is_job", [False, True])
 def test_pipe_without_the_field_fails_if_its_target_may_have_got_another_result(is_job):
     refused, finished = ["clerk", "single", "crdt"], ["equal pipe", "late pipe"]
@@ -206,6 +209,7 @@ def test_pipe_with_the_field_fails_if_its_target_may_have_got_a_result_without_i
     simulate(release(is_new=True, fails=True), scenario)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("is_job", [False, True])
 def test_forwarded_work_that_has_piped_its_result_is_booked_once_without_the_field(is_job):
     ways = ["clerk", "single", "crdt", "late pipe", "nested", "nested sum", "job"]
@@ -233,6 +237,7 @@ def test_work_that_is_due_after_the_ignoring_has_ended_is_retried_freely():
     simulate(release(is_new=True, fails=True), scenario)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("first", ["cashier", "desk"])
 def test_work_waits_while_the_other_release_may_run_it_beyond_a_partition(first):
     async def scenario(cluster):
@@ -313,6 +318,7 @@ def resuming_release(fields, *, stops_at=None):
     return system
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("first", [["tip", "fee"], ["fee"], []], ids="+".join)
 @pytest.mark.parametrize("second", [["tip", "fee"], ["fee"], []], ids="+".join)
 def test_job_resumes_unless_its_attempts_have_read_other_fields(first, second):
@@ -362,6 +368,7 @@ def tipping_release(levels, *, fails):
     return system
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("first", "second", "is_named", "total"),
     [("bill", "", False, 101), ("item", "bill", False, 110), ("", "bill item", True, 100)],
@@ -384,6 +391,7 @@ def test_fields_of_one_name_and_named_calls_do_not_hide_another_release(first, s
     simulate(tipping_release("bill item", fails=True), scenario)
 
 
+@pytest.mark.long
 def test_queued_jobs_that_wait_for_a_returning_member_run_afterwards():
     async def scenario(cluster):
         await deploy_hosts(cluster, fails=True)
@@ -419,6 +427,7 @@ MAKERS = {
 }
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("make", MAKERS.values(), ids=MAKERS)
 @pytest.mark.parametrize(("second", "outcomes"), [("cash", ({1: 1}, 1)), ("card", ({1: 1, 2: 1}, 0))])
 def test_members_of_a_union_are_told_apart(make, second, outcomes):

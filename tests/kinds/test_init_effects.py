@@ -11,6 +11,7 @@ from tests.kinds.shop import booked, deploy, shop, simulate, wait
 pytestmark = pytest.mark.slow
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("parent", ["", "lease"])
 def test_effects_of_init_are_committed_with_its_state(parent):
     system, sent = shop()

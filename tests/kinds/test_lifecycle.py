@@ -75,6 +75,7 @@ async def take_step(cluster, actors, step):
             await actor.request(step)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("nodes", [pytest.param(1, marks=pytest.mark.slow), pytest.param(3, marks=pytest.mark.long)])
 @pytest.mark.parametrize("life", LIVES.values(), ids=LIVES)
 def test_triggers_follow_the_life_of_each_kind(life, nodes):
@@ -131,6 +132,7 @@ def test_status_shows_a_schedule_until_it_is_stored():
     simulate(scenario, release(triggered(), [kind]), nodes=3)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.slow
 @pytest.mark.parametrize(("later", "action"), [("renamed", "on_message"), ("other method", "on_news")])
 def test_backlog_of_each_kind_is_found_by_its_listed_action_after_a_release(later, action):
@@ -186,6 +188,7 @@ async def end_all(cluster, instances):
     await cluster.advance(TTL_S)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.slow
 @pytest.mark.parametrize("is_busy", [False, True], ids=["idle", "during a call"])
 def test_instance_begins_ends_and_returns_whole(is_busy):
@@ -210,6 +213,7 @@ def test_instance_begins_ends_and_returns_whole(is_busy):
     simulate(scenario, system_of(instances), nodes=1)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.parametrize("is_partitioned", [False, True], ids=["together", "in a partition"])
 def test_namesakes_begin_and_end_whole(is_partitioned):
@@ -236,6 +240,7 @@ def test_namesakes_begin_and_end_whole(is_partitioned):
     simulate(scenario, system_of(instances), nodes=3)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_deletion_at_a_partitioned_node_ends_an_instance_whole_or_fails():
     instances = all_instances()
@@ -278,6 +283,7 @@ def test_declared_schedule_ends_if_the_deleting_node_crashes_before_it_can_remov
     simulate(scenario, system_of(instances), nodes=3)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.parametrize("spawner", ["n1", "n3"], ids=["majority", "minority"])
 def test_spawn_of_an_expired_instance_that_is_still_listed_lasts_for_a_ttl(spawner):
@@ -304,6 +310,7 @@ def test_spawn_of_an_expired_instance_that_is_still_listed_lasts_for_a_ttl(spawn
     simulate(scenario, system_of(instances), nodes=3)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_spawn_of_an_expired_instance_lasts_after_a_release_has_removed_the_ttl():
     instance = Instance("single-writer", "call", "expiry")
@@ -326,6 +333,7 @@ def test_spawn_of_an_expired_instance_lasts_after_a_release_has_removed_the_ttl(
     simulate(scenario, system_of([instance]), nodes=3)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.slow
 @pytest.mark.parametrize("deleter", ["n1", "n2"])
 @pytest.mark.parametrize("calls", [1, 2], ids=["running", "running and queued"])

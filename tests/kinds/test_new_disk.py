@@ -32,6 +32,7 @@ async def submit(cluster, node, name):
     return await cluster.client(node).submit("shop", "clerk", "count", name)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("disk", ["empty", "restored"])
 @pytest.mark.parametrize("owner", ["n3", "n4"], ids=["voter", "non-voter"])
 def test_finished_job_keeps_its_result(owner, disk):
@@ -67,6 +68,7 @@ def test_finished_job_keeps_its_result(owner, disk):
     assert 1 == simulate(scenario, system, spare=1)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("owner", ["n3", "n4"], ids=["voter", "non-voter"])
 def test_node_that_has_had_a_majority_runs_its_jobs_offline_after_a_restart(owner):
     system, runs = counting()

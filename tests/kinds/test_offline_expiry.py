@@ -30,6 +30,7 @@ def is_logged(test):
     return any("actor.expired_entry_restarted" in call.args for call in event.call_args_list)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("is_partitioned", [False, True])
 def test_expired_counter_starts_again_and_its_node_logs_that_if_a_voter_may_have_extended_it(is_partitioned):
     async def test(cluster):

@@ -40,6 +40,7 @@ class Numbers:
                     ctx.broadcast(topic, "sent")
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(("sender", "target"), list(zip(FAMILIES, [*list(FAMILIES)[-2::-1], "CRDT"], strict=True)))
 def test_calls_of_simultaneous_turns_start_in_order_at_every_node(sender, target):
     numbers = Numbers(sender, target)
@@ -56,6 +57,7 @@ def test_calls_of_simultaneous_turns_start_in_order_at_every_node(sender, target
     assert {name: list(range(12)) for name in "abcd"} == numbers.received
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("sender", "is_restarted"), [("single-writer", False), ("stateless", True)])
 def test_most_calls_that_a_turn_may_request_start_in_order(sender, is_restarted):
     numbers = Numbers(sender)

@@ -84,6 +84,7 @@ async def cancel(cluster):
 POSTPONED = [f"late {fee}" for fee in FEES]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("change", "expected"), [(postpone_by_client, POSTPONED), (postpone_by_task, POSTPONED), (cancel, [])]
 )
@@ -102,6 +103,7 @@ def test_call_that_one_side_has_changed_does_not_return_from_the_other(change, e
     assert expected == simulate(scenario, system)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.stand_in
 @pytest.mark.parametrize("change", [postpone_by_client, postpone_by_task])
 def test_retried_parent_leaves_a_replacement_alone_before_the_record_has_arrived(change):
@@ -115,6 +117,7 @@ def test_retried_parent_leaves_a_replacement_alone_before_the_record_has_arrived
     assert POSTPONED == simulate(scenario, system, nodes=1)
 
 
+@pytest.mark.long
 def test_backlog_of_a_till_runs_after_it_was_offline_for_longer_than_a_record_lasts():
     async def scenario(cluster):
         cluster.partition("n3")
@@ -128,6 +131,7 @@ def test_backlog_of_a_till_runs_after_it_was_offline_for_longer_than_a_record_la
     assert FEES == simulate(scenario, system)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("leaves", [False, True], ids=["returns", "leaves"])
 def test_status_names_a_parted_member_until_its_records_have_gone(leaves):
     async def parted(cluster):

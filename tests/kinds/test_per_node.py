@@ -12,6 +12,7 @@ from tests.kinds.farm import DAILY, RAN, SYSTEM, farm, on_farm, ran_at
 pytestmark = pytest.mark.slow
 
 
+@pytest.mark.long
 @on_farm(DAILY, per_node=True)
 async def test_cron_runs_once_on_each_node_without_a_majority(cluster):
     cluster.stop("n2")
@@ -25,6 +26,7 @@ async def test_cron_runs_once_on_each_node_without_a_majority(cluster):
     assert sorted(RAN) == [("n1", "cron"), ("n2", "cron"), ("n3", "cron")]
 
 
+@pytest.mark.long
 @on_farm(per_node=True)
 async def test_delivered_call_runs_offline_after_a_restart(cluster):
     await cluster.client("n1").send(SYSTEM, "gateway", "open", "close", node="n3", delay="5m")
@@ -39,6 +41,7 @@ async def test_delivered_call_runs_offline_after_a_restart(cluster):
     assert (await cluster.dead_letters(), RAN) == ([], [("n3", "close")])
 
 
+@pytest.mark.long
 @on_farm(per_node=True)
 async def test_call_waits_for_its_node_and_never_fails_over(cluster):
     cluster.stop("n3")
@@ -54,6 +57,7 @@ async def test_call_waits_for_its_node_and_never_fails_over(cluster):
     assert RAN == [("n3", "kept")]
 
 
+@pytest.mark.long
 @on_farm({"cron": "0 * * * *"}, per_node=True)
 async def test_night_without_a_host_leaves_one_occurrence(cluster):
     cluster.stop("n3.host")
@@ -63,6 +67,7 @@ async def test_night_without_a_host_leaves_one_occurrence(cluster):
     assert RAN.count(("n3", "cron")) == 1, RAN.count(("n3", "cron"))
 
 
+@pytest.mark.long
 @on_farm(DAILY, per_node=True)
 async def test_cron_goes_on_after_a_clock_was_far_ahead(cluster):
     cluster.partition("n3")
@@ -75,6 +80,7 @@ async def test_cron_goes_on_after_a_clock_was_far_ahead(cluster):
     assert RAN.count(("n3", "cron")) == 1, RAN
 
 
+@pytest.mark.long
 @on_farm(DAILY, per_node=True)
 async def test_start_in_1970_closes_the_valve_and_repeats_nothing(cluster):
     """A power cut at 05:02, and no battery. The node counts on from its disk, but cannot judge expiry."""
@@ -95,6 +101,7 @@ async def test_start_in_1970_closes_the_valve_and_repeats_nothing(cluster):
     assert len(await cluster.dead_letters()) == 1
 
 
+@pytest.mark.long
 @on_farm(per_node=True)
 async def test_start_in_1970_does_not_count_on_from_a_clock_that_was_once_far_ahead(cluster):
     cluster.skew("n3", "400d")
@@ -165,6 +172,7 @@ async def test_sole_node_makes_up_the_occurrence_that_it_missed_while_it_was_off
     assert ["cron"] == ran_at()
 
 
+@pytest.mark.long
 @on_farm(DAILY, per_node=True, state=dict)
 async def test_simulation_does_not_skip_the_first_turn_of_a_state_that_is_offline(cluster):
     cluster.partition("n3")
@@ -230,6 +238,7 @@ async def test_slow_clock_of_one_of_two_nodes_does_not_extend_expiry(cluster):
     assert RAN == [], RAN
 
 
+@pytest.mark.long
 @on_farm(per_node=True)
 async def test_fast_clock_of_the_sender_does_not_extend_expiry(cluster):
     cluster.partition("n1")
@@ -253,6 +262,7 @@ async def test_effect_without_a_node_stays_on_a_per_node_actors_own(cluster):
     assert [("n1", "office"), ("n2", "own"), ("n3", "other")] == sorted(RAN)
 
 
+@pytest.mark.long
 @on_farm(per_node=True)
 async def test_each_node_gets_a_durable_message_and_a_call_to_all(cluster):
     client = cluster.client("n1")
@@ -299,6 +309,7 @@ async def test_changing_per_node_needs_a_new_name(cluster):
         await asyncio.wait_for(Host(farm(), cluster.address("n1")).run(), 3)
 
 
+@pytest.mark.long
 def test_restored_node_repeats_no_occurrence_and_no_call():
     async def scenario(cluster):
         RAN.clear()

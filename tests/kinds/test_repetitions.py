@@ -213,6 +213,7 @@ def is_right(cell, count):
     return count == 0 if cell == REFUSED else count >= 1
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.slow
 @pytest.mark.parametrize("cause", Cause, ids=lambda cause: cause.name)
 def test_each_write_is_applied_as_often_as_its_cell_says(cause):
@@ -273,6 +274,7 @@ async def from_a_backup(cluster):
     await cluster.wait(25)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.parametrize("part", [after_a_broken_link, through_a_third_node, as_a_removed_member, from_a_backup])
 def test_requested_work_is_applied_once_however_its_node_has_parted(part):

@@ -26,6 +26,7 @@ FORMS = {
 }
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("fault", FAULTS)
 def test_request_in_another_form_is_booked_once(fault):
     programs = {
@@ -96,6 +97,7 @@ def release(*, has_tip, fails):
     return system
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(("first_has_tip", "tip"), [(True, 0), (True, 50), (False, 50)])
 def test_ignored_field_behind_a_stateless_actor_is_refused_if_it_changes_the_write(first_has_tip, tip):
     async def scenario(cluster):
@@ -117,6 +119,7 @@ def test_ignored_field_behind_a_stateless_actor_is_refused_if_it_changes_the_wri
     assert [True] * bool(tip) == ["another release" in each for each in reasons]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("target", ["account", "clerk"])
 def test_stateful_retry_is_refused_if_its_state_has_changed_the_call(target):
     system = with_clerk()

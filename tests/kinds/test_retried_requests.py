@@ -13,6 +13,7 @@ from tests.kinds.shop import Account, booked, retry_dead_letters, shop, simulate
 pytestmark = pytest.mark.slow
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("way", ["control", "replaces its own", "replaces another", "cancels", "has fired"])
 @pytest.mark.parametrize("start", ["send", "submit"])
 def test_retry_with_a_call_id_repeats_no_effect(start, way):
@@ -41,6 +42,7 @@ def test_retry_with_a_call_id_repeats_no_effect(start, way):
     assert ["receipt", "reminder"] == sent
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("retry", ["policy", "dead letter"])
 @pytest.mark.parametrize("start", ["send", "submit", "publish"])
 def test_submit_names_its_job_in_each_attempt(start, retry):
@@ -71,6 +73,7 @@ def test_submit_names_its_job_in_each_attempt(start, retry):
     assert ["invoice"] == sent
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("attempts", [2, pytest.param(3, marks=pytest.mark.long)])
 def test_retry_that_sets_and_cancels_a_call_ends_as_one_run_does(attempts):
     """Each job makes up to three nested calls, which set the reminder "x" or "y", or cancel it ("-")."""
@@ -257,12 +260,14 @@ class Parcel(BaseModel):
     tags: set[str]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(("forms", "unnamed_count"), [((3.0, 3), 1), ((Parcel(tags={"a"}), {"tags": ["a"]}), 2)])
 def test_named_call_is_applied_once_in_any_form(forms, unnamed_count):
     """The second form is what a TypeScript host would send. Without a name, an object is not the same as a dict."""
     assert [1, unnamed_count] == [len(nested_calls(forms, name)) for name in ("weight", "")]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("culprit", ["the job", "a power cut"])
 def test_job_that_saw_three_crashes_is_kept_and_then_runs_once(culprit):
     """The node stores the same in both runs, so it cannot spare the healthy job and still stop the other."""

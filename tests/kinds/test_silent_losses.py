@@ -9,6 +9,7 @@ from tests.programs.orders import meter, outcome, read_late, shop, wait
 pytestmark = pytest.mark.slow
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("first", ["call", "durable call"])
 def test_durable_call_with_the_id_of_another_action_becomes_a_dead_letter(first):
     async def scenario(cluster):
@@ -35,6 +36,7 @@ def test_retry_that_asks_for_a_result_which_is_not_stored_raises():
     assert ({"invoices": 1}, []) == simulate(shop()[0], scenario)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("sleeps_s", [(0, 20), (20, 5)], ids=["replaced before the pause", "replaced after it"])
 def test_lost_write_of_a_replaced_call_is_a_dead_letter_that_can_be_retried(sleeps_s):
     async def scenario(cluster):

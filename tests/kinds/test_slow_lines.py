@@ -68,6 +68,7 @@ async def miss(cluster, change, system_name="shop"):
     await cluster.wait(1)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("system_name", ["shop", "_mesh"])
 def test_returning_till_builds_on_the_states_that_it_has_missed(system_name):
     async def scenario(cluster):
@@ -127,6 +128,7 @@ async def drop(client):
     assert len(NAMES) == sum([len(page.calls) async for page in work_pages(client, request, drops=True)])
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("remove", [cancel, replace, drop])
 def test_call_that_a_till_removes_during_an_upload_does_not_run(remove):
     async def scenario(cluster):
@@ -161,6 +163,7 @@ def test_single_writer_actors_work_while_their_till_waits_for_shard_transfers():
     assert [None] * len(NAMES) == play(scenario)
 
 
+@pytest.mark.long
 def test_node_stays_behind_over_a_short_drop_of_its_line_but_not_over_a_long_one():
     async def standing(cluster):
         return (await cluster.client("n3").status()).standing.name

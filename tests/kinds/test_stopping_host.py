@@ -69,6 +69,7 @@ class NextStocks:
         return -ctx.state.sold
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("kind", ["nested", "forwarded"])
 def test_running_turn_reaches_the_actors_of_its_stopping_host(kind):
     async def scenario(cluster):
@@ -89,6 +90,7 @@ def test_running_turn_reaches_the_actors_of_its_stopping_host(kind):
     simulate(scenario, system, nodes=1)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(("old", "new"), [("n1", "n1"), ("n1", "n2"), ("n2", "n1")])
 def test_new_host_takes_over_the_actors_of_a_host_that_has_last_turns(old, new):
     async def scenario(cluster):

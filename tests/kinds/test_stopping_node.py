@@ -80,6 +80,7 @@ def test_each_grpc_method_is_sent_or_has_no_durable_effect():
     assert all(any(map(method.startswith, SERVICES.values())) for method in sent)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.parametrize("ending", ["restart", "leave", "stop without a volume"])
 @pytest.mark.parametrize("services", SERVICES.values(), ids=SERVICES)
@@ -118,6 +119,7 @@ def test_acknowledged_write_survives_the_shutdown_of_its_node(services, ending, 
     simulate(scenario, writes.shop(len(MOMENTS_S)), nodes=3)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.slow
 @pytest.mark.parametrize("nodes", [1, 3])
 def test_timers_start_if_an_instance_is_spawned_while_the_only_node_with_a_host_stops(nodes):

@@ -212,6 +212,7 @@ def test_operation_id_is_used_again_while_a_member_is_away():
     assert ["fee"] * 2 + ["report"] * 4 == sorted(sent)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("call_id", ["", "poll"])
 def test_chain_of_calls_outlives_a_partition(call_id):
     # Would be broken by discarding a copy that has replaced the other side's next step.

@@ -44,6 +44,7 @@ async def restart(cluster, name, **settings):
     await cluster.wait(15)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("write", "votes", "wait_s", "restarts"),
     [("entry", True, 0, False), ("entry", False, 40, True), ("delayed call", True, 40, False)],
@@ -73,6 +74,7 @@ def test_isolated_node_refuses_to_leave_until_a_peer_has_its_writes(write, votes
     simulate(scenario, system)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("restarts", [False, True])
 def test_isolated_node_leaves_if_its_peers_have_all_its_writes(restarts, warned):
     async def scenario(cluster):
@@ -248,6 +250,7 @@ def test_all_nodes_leave_in_turn_right_after_a_write(warned):
     simulate(scenario, system)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("crashes", [False, True])
 def test_absent_member_is_listed_with_its_last_contact_after_a_restart(crashes, warned):
     async def scenario(cluster):

@@ -46,6 +46,7 @@ def test_timeouts_of_crossed_calls_name_the_awaited_actor():
     simulate(scenario, system, nodes=1)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("fault", ["crash", "partition", "crash of all hosts"])
 def test_watched_result_goes_on_if_its_actor_is_lost_during_a_read(fault):
     async def scenario(cluster):

@@ -93,6 +93,7 @@ async def call(client, way, template, name, argument=""):
         await job.result()
 
 
+@pytest.mark.sampled(1)
 @WAYS
 @simulated(system, seeds=1)
 async def test_cart_is_read_and_listed_after_each_node_has_restarted(cluster, way):
@@ -106,6 +107,7 @@ async def test_cart_is_read_and_listed_after_each_node_has_restarted(cluster, wa
     assert [3] == [entry.value["tea"] async for entry in client.state.list("shop", parent="cart")]
 
 
+@pytest.mark.sampled(1)
 @WAYS
 @simulated(system, seeds=1)
 async def test_cart_that_is_deleted_and_spawned_while_a_voter_is_down_stays_and_runs_its_timer(cluster, way):
@@ -230,6 +232,7 @@ class Orders:
 """
 
 
+@pytest.mark.long
 @pytest.mark.e2e
 async def test_script_dumps_and_restores_a_state_with_an_any_of_another_file(nodes, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)

@@ -54,6 +54,7 @@ def test_retry_of_an_action_that_returns_nothing_may_ask_for_a_type():
     run(shop()[0], scenario)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("node", ["n1", "n2"])
 def test_replaced_call_that_the_majority_has_finished_is_no_dead_letter(node):
     async def scenario(cluster):
@@ -66,6 +67,7 @@ def test_replaced_call_that_the_majority_has_finished_is_no_dead_letter(node):
     run(meter(NOTICED_S, 0), scenario, 3)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("node", ["n1", "n2", "n3"])
 def test_call_that_replaces_itself_in_a_partition_and_writes_after_it_pays_once(node):
     async def scenario(cluster):

@@ -260,6 +260,7 @@ async def test_dead_letter_is_retried_the_next_day_without_force(origin, stock_s
         assert {"piano": 1, "milk": 20, "receipt": 21} == await taken(kit)
 
 
+@pytest.mark.long
 async def test_long_job_resumes_from_its_checkpoint():
     system, stock = shop()
     checkpoint = 0

@@ -113,6 +113,7 @@ PROGRAMS = {
 }
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("fault", FAULTS)
 def test_interrupted_jobs_finish_with_the_right_bookings(fault):
     assert {name: program.expected for name, program in PROGRAMS.items()} == bookings(PROGRAMS, fault)

@@ -107,6 +107,7 @@ async def test_go_reads_and_writes_the_json_of_a_message_as_before(nodes, tmp_pa
         assert written == (await client.state.get("shop", "last")).value
 
 
+@pytest.mark.long
 async def test_typescript_edits_a_register_in_place_and_then_sets_it(nodes, tmp_path):
     require("npm")
     package = shutil.copytree(TYPESCRIPT, tmp_path / "sdk", ignore=shutil.ignore_patterns("node_modules", "dist"))

@@ -186,6 +186,7 @@ async def on_replicas(system, actor, plan):
         return replies, [replicas.state(name).value for name in NAMES]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(("system", "actor"), ACTORS, ids=[actor.__name__ for _, actor in ACTORS])
 @settings(max_examples=10)
 @given(data=st.data())

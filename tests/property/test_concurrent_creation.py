@@ -111,6 +111,7 @@ def test_every_type_has_a_case():
     assert set(registry.names()) == {name for name, _, _ in CASES}
 
 
+@pytest.mark.sampled(21)
 @pytest.mark.parametrize(("name", "writes", "is_right"), CASES, ids=[case[0] for case in CASES])
 def test_concurrent_first_writes_merge_as_later_writes_do(name, writes, is_right):
     wrong, refusals = [], []

@@ -46,6 +46,7 @@ def _strictly(text: str) -> Any:
     return json.loads(text, parse_constant=_refuse)
 
 
+@pytest.mark.sampled(15)
 @EACH_TYPE
 @few
 @given(data=st.data())

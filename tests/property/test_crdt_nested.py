@@ -52,6 +52,7 @@ def operations_of(outer: str, inner: str, name: str) -> st.SearchStrategy[Operat
     return st.one_of(update, update, update, update, update, remove, st.just(Operation(maps.RESETS[outer])))
 
 
+@pytest.mark.sampled(4)
 @EACH_NESTED
 @histories
 @given(data=st.data())
@@ -72,6 +73,7 @@ def test_type_without_a_reset_is_refused_by_every_map(name: str, outer: str) -> 
     assert {} == state.value
 
 
+@pytest.mark.sampled(5)
 @EACH_NESTED
 @histories
 @given(data=st.data())

@@ -101,6 +101,7 @@ def test_random_bytes_are_a_value_or_refused(data: bytes) -> None:
 # --- deltas
 
 
+@pytest.mark.sampled(13)
 @EACH_TYPE
 @few
 @given(data=st.data())
@@ -126,6 +127,7 @@ def test_random_bytes_are_a_delta_or_refused(name: str, data: bytes) -> None:
             _read_or_refuse(name, (head or bytes((0x90 + len(begins) + more,))) + _flat(*begins) + data)
 
 
+@pytest.mark.sampled(6)
 @EACH_TYPE
 @settings(max_examples=60)
 @given(data=st.data())

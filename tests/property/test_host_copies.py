@@ -36,6 +36,7 @@ def treat_states_as_large(monkeypatch):
     monkeypatch.setattr(spare_store.SpareStore, "take", checked_take)
 
 
+@pytest.mark.sampled(6)
 @each_type
 def test_copy_equals_the_nodes_value_after_any_history(type_name):
     counts = [History(type_name, seed).run(STEPS) for seed in SEEDS]

@@ -12,6 +12,7 @@ from crdtmesh.replication.transfer.lost_parts import united
 from tests.property.strategies import worlds
 
 
+@pytest.mark.sampled(13)
 @pytest.mark.parametrize("name", registry.names())
 @settings(max_examples=20)
 @given(data=st.data())

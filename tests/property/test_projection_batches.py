@@ -100,6 +100,7 @@ class Run:
         return self.state(), self.effects
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("seed", range(12))
 def test_overlapping_events_leave_the_same_state_and_effects_as_single_events(seed):
     overlapping, single = Run(seed, window_max=64), Run(seed, window_max=1)

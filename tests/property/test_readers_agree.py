@@ -98,6 +98,7 @@ async def assert_readers_agree(mesh, model, kind, rng):
     return outdated_count
 
 
+@pytest.mark.sampled(4)
 @pytest.mark.parametrize("has_lines", [False, True])
 @pytest.mark.parametrize("seed", range(4))
 async def test_all_readers_agree_after_each_release_write_and_migration(seed, has_lines):

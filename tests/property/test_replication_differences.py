@@ -15,6 +15,7 @@ from tests.property.shards import events_of, shard_of
 from tests.property.strategies import worlds
 
 
+@pytest.mark.sampled(15)
 @pytest.mark.parametrize("name", registry.names())
 @settings(max_examples=EXAMPLES if EXAMPLES > 1_000 else 20)
 @given(data=st.data())

@@ -196,6 +196,7 @@ class World:
                 )
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("place", PLACES)
 @settings(max_examples=max(settings().max_examples // 4, 10), suppress_health_check=list(HealthCheck))
 @given(steps=STEPS, ids=st.permutations([1, 2, 3]), random=st.randoms(use_true_random=True))

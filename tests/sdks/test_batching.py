@@ -196,6 +196,7 @@ async def bytes_per_update(step, relay, *, round_number):
     return (relay.sent_bytes - before) / UPDATES
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("has_shortcut", [True, False], ids=["shortcut", "grpc"])
 async def test_batched_operations_have_the_results_and_errors_of_separate_calls(command, has_shortcut, tmp_path):
     node = NurseryNode("a", tmp_path, cluster="c", arguments=("--discovery", "none", "--drain-timeout-s", "600"))
@@ -227,6 +228,7 @@ async def test_batched_operations_have_the_results_and_errors_of_separate_calls(
         assert 0 == await node.stop(), "an idle stream does not make the node wait for its drain timeout"
 
 
+@pytest.mark.sampled(1)
 async def test_operations_are_separate_calls_at_a_node_without_the_stream(command, tmp_path):
     (tmp_path / "sitecustomize.py").write_text(WITHOUT_MULTIPLEX)
     environment = {**os.environ, "PYTHONPATH": str(tmp_path)}

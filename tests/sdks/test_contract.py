@@ -59,6 +59,7 @@ def go_host(request, files, folder):
     return [str(module / "program")]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("host", [python_host, go_host, typescript_host])
 async def test_sdk_serves_the_contract(host, request, files, tmp_path):
     command, contract = host(request, files, tmp_path), Transcoding(files)

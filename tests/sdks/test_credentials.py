@@ -37,6 +37,7 @@ async def replace_identity(guarded: Guarded, kind: str, credentials: Path) -> No
     await asyncio.to_thread(credentials.write_text, await issue(guarded, kind))
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("kind", VARIABLES)
 async def test_programs_use_and_renew_the_credentials_of_the_environment(
     kind: str, typescript: Path, tmp_path: Path

@@ -115,6 +115,7 @@ async def running_host(node):
     return sorted(psutil.Process(node.pid).children(recursive=True), key=lambda process: len(process.parents()))
 
 
+@pytest.mark.long
 async def test_service_answers_is_restarted_is_changed_and_ends_with_its_node(node, page, tmp_path):
     processes = await running_host(node)
     assert 400 == await call(node, "POST", "/v1/guests", name="")

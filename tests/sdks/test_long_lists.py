@@ -58,6 +58,7 @@ def command(request):
     return build_source(request, "lists", go=IN_GO, typescript=IN_TYPESCRIPT)
 
 
+@pytest.mark.sampled(1)
 async def test_all_calls_are_listed_once_and_the_default_list_keeps_its_limit(command, tmp_path):
     node = NurseryNode(
         "a",

@@ -106,6 +106,7 @@ def command(request):
     return build_source(request, "prefetch", go=IN_GO, typescript=IN_TYPESCRIPT)
 
 
+@pytest.mark.sampled(1)
 async def test_leaving_host_and_slow_reader_give_back_what_they_have_not_started(command, tmp_path):
     async with contextlib.AsyncExitStack() as exits, asyncio.timeout(120):
         nodes = Nodes(tmp_path)

@@ -157,6 +157,7 @@ async def check_arguments(post, client, *, is_typescript):
     assert str(raised.value).isprintable()
 
 
+@pytest.mark.sampled(1)
 async def test_replies_tell_repeats_missing_results_and_invalid_arguments(command, tmp_path):
     async with contextlib.AsyncExitStack() as exits, asyncio.timeout(120):
         nodes = Nodes(tmp_path)

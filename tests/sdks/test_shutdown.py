@@ -79,6 +79,7 @@ def command(request):
     return build_source(request, "shutdown", go=IN_GO, typescript=IN_TYPESCRIPT)
 
 
+@pytest.mark.sampled(1)
 async def test_jobs_finish_within_the_drain_timeout_and_start_again_after_it(command, tmp_path):
     async with contextlib.AsyncExitStack() as exits, asyncio.timeout(120):
         nodes = Nodes(tmp_path)

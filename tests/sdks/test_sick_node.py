@@ -107,6 +107,7 @@ def command(request):
     return build_source(request, "sick_node", go=IN_GO, typescript=IN_TYPESCRIPT)
 
 
+@pytest.mark.sampled(1)
 async def test_program_moves_to_the_node_whose_disk_works(command, tmp_path):
     async with contextlib.AsyncExitStack() as exits, asyncio.timeout(120):
         nodes = Nodes(tmp_path)

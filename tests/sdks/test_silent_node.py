@@ -127,6 +127,7 @@ class CongestedRelay:
         await Relay(self.node).serve(reader, writer)
 
 
+@pytest.mark.sampled(1)
 async def test_client_leaves_only_a_silent_node_and_only_if_another_node_responds(command, tmp_path):
     # The nodes are not linked, so a counter shows where each update was applied.
     a, b = (NurseryNode(name, tmp_path, cluster=name, arguments=("--discovery", "none")) for name in "ab")

@@ -233,6 +233,7 @@ async def printed(program):
     return json.loads(await program.stdout.readline())
 
 
+@pytest.mark.sampled(1)
 @every_language
 async def test_last_progress_report_arrives_even_if_it_follows_another_at_once(command, tmp_path):
     async with bed_of(command, tmp_path) as bed:

@@ -17,12 +17,14 @@ from simulations.runs.run import RunOptions, execute, simulate
 SECONDS = 20.0
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("seed", [1, 3, 4, *(pytest.param(seed, marks=pytest.mark.long) for seed in (2, 5))])
 def test_actor_guarantees_hold(seed: int) -> None:
     result = simulate(seed, RunOptions(seconds=SECONDS, actors=True))
     assert [] == result.failures
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", [7, 34, 52])
 def test_timers_of_instances_keep_firing_under_faults(seed: int) -> None:
     """Only a successful call creates an instance, so these seeds have plans in which many calls succeed."""
@@ -31,6 +33,7 @@ def test_timers_of_instances_keep_firing_under_faults(seed: int) -> None:
     assert result.reports["actor.beats"] > 0
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", [1, 2])
 def test_without_any_fault_each_delayed_call_is_made_once(seed: int) -> None:
     plan = with_actors(RunPlan(seed=seed, nodes=4, faulty_ns=20_000_000_000), ActorPlan(later=0.5))
@@ -40,6 +43,7 @@ def test_without_any_fault_each_delayed_call_is_made_once(seed: int) -> None:
     assert 0 == result.reports["actor.made_twice"]
 
 
+@pytest.mark.long
 def test_every_schedule_occurrence_runs_without_faults(monkeypatch: pytest.MonkeyPatch) -> None:
     """This also holds if another node was promised a higher ballot and never writes under it."""
     history = ActorHistory()
@@ -64,6 +68,7 @@ def test_claims_are_recorded_if_methods_of_cores_cannot_be_replaced(monkeypatch:
     assert execute(plan).reports["actor.ticks"] > 0
 
 
+@pytest.mark.long
 def test_all_workloads_run_together_without_faults() -> None:
     # Drawn plans combine only some of them, so a clash of actor names or of recorded events could go unnoticed.
     plan = with_actors(RunPlan(seed=1, nodes=3, faulty_ns=6_000_000_000), ActorPlan(outbox_share=0.5, follows=True))
@@ -73,5 +78,6 @@ def test_all_workloads_run_together_without_faults() -> None:
     assert [] == execute(plan).failures
 
 
+@pytest.mark.long
 def test_call_refused_after_an_earlier_call_of_its_activation_gets_the_true_outcome() -> None:
     assert [] == run_focused(3, mesh_is_split).failures

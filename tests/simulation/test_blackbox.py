@@ -8,6 +8,7 @@ from simulations.runs.plan import BlackBoxPlan, RunPlan
 from simulations.runs.run import RunOptions, execute, simulate
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("seed", [1, 2])
 def test_caller_guarantees_hold_without_faults(seed: int) -> None:
     promises = tuple(promise.name for promise in PROMISES if promise.clients is Clients.ACTORS)
@@ -18,5 +19,6 @@ def test_caller_guarantees_hold_without_faults(seed: int) -> None:
     assert result.reports["blackbox.requests"] > 30
 
 
+@pytest.mark.long
 def test_calls_in_flight_during_a_takeover_are_not_lost() -> None:
     assert [] == simulate(8, RunOptions(seconds=40, promises="acknowledged_once,one_order")).failures

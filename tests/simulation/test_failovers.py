@@ -16,6 +16,7 @@ STORIES = (
 )
 
 
+@pytest.mark.sampled(4)
 @pytest.mark.parametrize("story", STORIES, ids=lambda story: story.__name__)
 def test_work_moves_in_time_and_only_after_a_failure(story) -> None:
     assert [] == story(1)

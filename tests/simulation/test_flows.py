@@ -7,6 +7,7 @@ from simulations.runs.plan import FlowPlan, MessagePlan, RunPlan
 from simulations.runs.run import execute
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("seed", [1, 2])
 def test_workflows_finish_and_clients_receive_them_without_faults(seed: int) -> None:
     flows = FlowPlan(clients=3, think_ns_mean=100 * MILLISECOND_NS, rings=0.05)
@@ -18,6 +19,7 @@ def test_workflows_finish_and_clients_receive_them_without_faults(seed: int) -> 
     assert result.reports["flow.heard"] > 0
 
 
+@pytest.mark.long
 def test_without_any_fault_each_subscriber_takes_each_durable_message_once() -> None:
     messages = MessagePlan(clients=3, think_ns_mean=100 * MILLISECOND_NS)
     plan = RunPlan(seed=1, nodes=4, faulty_ns=10 * SECOND_NS, messages=messages)

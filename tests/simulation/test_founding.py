@@ -38,6 +38,7 @@ def assert_one_mesh_with_the_first_sale(mesh):
     assert set(names) == set(mesh.cluster.nodes["n2"].replica.voter_list().voters)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("count", "seed"),
     [(1, 1), (1, 2), (2, 3)],
@@ -56,6 +57,7 @@ def test_new_node_does_not_carry_the_writes_of_an_emptied_node_into_the_mesh(cou
         assert_one_mesh_with_the_first_sale(mesh)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(("count", "seed"), [(1, 1), (2, 3)])
 def test_new_nodes_beside_an_emptied_node_join_the_mesh_after_it_has_yielded(count: int, seed: int) -> None:
     with closing(Run(RunPlan(seed=seed, nodes=3, faulty_ns=0))) as mesh:

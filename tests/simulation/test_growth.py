@@ -12,6 +12,7 @@ QUICK = [
 ]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     "case", [pytest.param(case, id=str(case), marks=() if case in QUICK else pytest.mark.long) for case in CASES]
 )
@@ -19,6 +20,7 @@ def test_growth_keeps_every_acknowledged_write(case):
     assert [] == grow(case, seed=CASES.index(case))
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("node", NODES)
 def test_member_that_returns_behind_replaces_no_newer_state(node) -> None:
     assert [] == return_behind(node, 1)

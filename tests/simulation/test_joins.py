@@ -7,6 +7,7 @@ from simulations.joins.stories import STORIES, only_source_dies
 from simulations.joins.transfers import open_join
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("story", STORIES)
 def test_join_keeps_its_guarantees(story) -> None:
     assert [] == story(1)
@@ -69,6 +70,7 @@ def test_founder_that_has_withdrawn_as_a_voter_has_the_state_of_later_members() 
         assert founder.replica.bootstrap.has_state_of({"n2"})
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("expected_nodes", [0, 3])
 def test_new_node_finishes_its_join_with_a_peer_that_was_new_when_they_linked(expected_nodes) -> None:
     with open_join(1, 4, non_voters=1, expected_nodes=expected_nodes) as story:

@@ -1,5 +1,7 @@
 """The costs of a mesh for each node as the mesh grows, and a small variant of the largest simulated mesh."""
 
+import pytest
+
 from simulations.large.costs import call_cost, start_cost
 from simulations.large.evening import run_evening
 
@@ -17,6 +19,7 @@ def test_single_writer_call_waits_for_no_non_voter() -> None:
     assert call_cost(3, 3) == call_cost(6, 3)
 
 
+@pytest.mark.long
 def test_mesh_keeps_its_guarantees_while_most_nodes_are_switched_off() -> None:
     result = run_evening(7, 4, voters_max=3)
     assert [] == result.failures

@@ -127,6 +127,7 @@ def test_member_that_stops_again_has_caught_up_with_a_step_per_50_us() -> None:
     assert nodes[0].inbox is None
 
 
+@pytest.mark.long
 def test_hundred_thousand_hostile_packets_do_no_harm() -> None:
     results = list(run_blocks(packets=100_000, seed=3))
     assert 100_000 == sum(result.packets for result in results)

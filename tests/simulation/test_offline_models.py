@@ -22,6 +22,7 @@ def check(make, actor: str, **options) -> None:
     test()
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("make", SOME_LONG)
 def test_wrong_model_fails_within_the_default_seeds(make) -> None:
     with pytest.raises(Counterexample) as found:
@@ -31,6 +32,7 @@ def test_wrong_model_fails_within_the_default_seeds(make) -> None:
     assert "without any fault" not in str(found.value)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("make", QUICK)
 def test_right_model_passes_an_outage_and_a_wrong_clock(make) -> None:
     check(make, "right", seeds=2)
@@ -43,6 +45,7 @@ def test_right_model_passes_200_seeds(make) -> None:
 
 
 # In seed 66, the block ends just before a stalled link times out.
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("seeds", [[0, 66], pytest.param(200, marks=pytest.mark.long)])
 def test_retries_with_one_id_apply_once_despite_outages(seeds) -> None:
     @simulated(system, seeds=seeds)

@@ -7,6 +7,7 @@ import pytest
 from simulations.runs.run import RunOptions, execute, plan_of
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("workload", ["tasks", "messages"])
 def test_guarantees_hold_while_stateless_actors_are_concurrent(workload):
     plans = (plan_of(seed, RunOptions(size="small", actors=True)) for seed in range(1, 100))

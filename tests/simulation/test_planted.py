@@ -22,6 +22,7 @@ def bug_name(planted: Planted) -> str:
     return planted.plant.__name__
 
 
+@pytest.mark.sampled(7)
 @pytest.mark.parametrize("planted", HISTORIES.values(), ids=bug_name)
 def test_history_passes_without_the_bug(planted: Planted) -> None:
     assert [] == planted.history(planted.first)
@@ -35,6 +36,7 @@ def test_planted_bug_is_caught(planted: Planted) -> None:
     print(f"{planted.plant.__name__}: caught after {count} seeds by {failure}")
 
 
+@pytest.mark.long
 def test_only_the_loss_check_detects_unwritten_deferred_updates() -> None:
     # All nodes lose the same data, so their bytes, values and events still agree.
     patch = Patch()

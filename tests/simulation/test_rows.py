@@ -9,6 +9,7 @@ from simulations.runs.drawing import draw_plan
 from simulations.runs.run import execute
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("seed", [1, 2])
 def test_rows_converge_to_their_specification_under_faults(seed: int) -> None:
     plan = draw_plan(seed, SeedStreams(seed), seconds=15, nodes=3)

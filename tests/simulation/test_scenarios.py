@@ -8,6 +8,7 @@ from simulations import scenarios
 from simulations.scenarios import SCENARIOS
 
 
+@pytest.mark.sampled(4)
 @pytest.mark.parametrize("name", sorted(SCENARIOS))
 def test_scenario_stays_fixed(name: str) -> None:
     assert [] == SCENARIOS[name]()

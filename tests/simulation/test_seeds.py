@@ -46,6 +46,7 @@ def test_large_mesh_keeps_its_promises() -> None:
     assert [] == simulate(1, RunOptions(seconds=10, nodes=12)).failures
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_guarantees_hold_with_offloaded_work() -> None:
     """The size threshold is lowered, so that all work that can be offloaded is, including actor turns."""
@@ -64,6 +65,7 @@ def run_command(arguments: Sequence[str], *, hash_seed: str) -> subprocess.Compl
     )
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_same_seeds_are_the_same_runs_under_other_hash_seeds_and_process_counts() -> None:
     arguments = ["--seeds", "5:6", "--seconds", "10", "--json"]
@@ -93,6 +95,7 @@ def test_other_seeds_are_other_runs() -> None:
     assert simulate(3, options).trace_hash != simulate(4, options).trace_hash
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_observer_sees_what_happens_and_changes_nothing() -> None:
     notes: list[Note] = []

@@ -35,6 +35,7 @@ def test_corpus_inputs_raise_only_declared_errors(target: Target) -> None:
         target.run(data)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.parametrize("name", FRAMED)
 def test_items_of_another_type_raise_only_declared_errors(name: str) -> None:

@@ -139,6 +139,7 @@ async def test_instance_is_not_spawned_under_the_name_of_another_actor(nodes: No
             await client.invoke("test", "mary", "show")
 
 
+@pytest.mark.long
 async def test_large_states_are_restored_concurrently_and_on_another_node(nodes: Nodes) -> None:
     a = await nodes.start("a", actors=True)
     names = [f"basket-{number}" for number in range(10)]

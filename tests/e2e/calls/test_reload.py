@@ -53,6 +53,7 @@ async def machine(tmp_path: Path) -> AsyncIterator[Machine]:
     assert 0 == process.returncode
 
 
+@pytest.mark.long
 async def test_changed_file_is_reloaded_without_failed_calls_and_a_broken_file_is_not(machine: Machine) -> None:
     words = machine.folder / "words.py"
     async with Client(f"127.0.0.1:{machine.environment['CRDTMESH_GRPC_PORT']}") as client:

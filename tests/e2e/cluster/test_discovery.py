@@ -4,6 +4,8 @@ import asyncio
 import secrets
 from pathlib import Path
 
+import pytest
+
 from crdtmesh.identity.files import write_secret
 from crdtmesh.identity.keys import encode_keys
 from crdtmesh.sdk.client.client import Client
@@ -28,6 +30,7 @@ async def test_three_nodes_find_each_other_by_mdns_and_ignore_another_cluster(no
     assert {"stranger": "alive"} == await member_states(stranger)
 
 
+@pytest.mark.long
 async def test_name_conflict_is_reported_to_both_nodes(nodes: Nodes, tmp_path: Path) -> None:
     first = await nodes.start("same")
     (tmp_path / "other").mkdir()

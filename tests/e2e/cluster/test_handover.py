@@ -26,6 +26,7 @@ pytestmark = [
 ENTRIES, ENTRY_BYTES = 5, 100_000
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("how", ["leave", "non-voter"])
 def test_sigterm_does_not_interrupt_the_handover_over_a_slow_link(how: str) -> None:
     own_network = ["unshare", "--map-root-user", "--net", "--pid", "--fork", "--kill-child"]

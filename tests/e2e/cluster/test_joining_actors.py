@@ -77,6 +77,7 @@ async def is_waiting(node: LocalNode) -> bool:
         return any("timers of home/settings wait" in warning for warning in (await client.status()).warnings)
 
 
+@pytest.mark.long
 async def test_three_nodes_keep_their_values_while_a_fourth_joins(make_node) -> None:
     *nodes, fourth = (make_node(f"n{number}") for number in range(4))
     await nodes[0].start()
@@ -105,6 +106,7 @@ async def test_three_nodes_keep_their_values_while_a_fourth_joins(make_node) -> 
         assert await eventually(lambda node=node: has_all(node))
 
 
+@pytest.mark.long
 async def test_invited_node_waits_for_its_first_state_across_a_restart(make_node) -> None:
     office, till = make_node("office"), make_node("till", inviter="office")
     till.arguments = tuple(each for each in till.arguments if each not in ("--join", office.gossip))

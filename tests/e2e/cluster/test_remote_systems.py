@@ -240,6 +240,7 @@ async def test_wrong_ca_and_expired_token_are_named_and_fixed_without_a_restart(
     await company.until_booked("patient")
 
 
+@pytest.mark.long
 async def test_1000_durable_calls_survive_a_cut_and_a_killed_node_on_each_side(tmp_path: Path) -> None:
     receipts = [f"receipt-{number}" for number in range(1_000)]
     async with founded(tmp_path) as company:

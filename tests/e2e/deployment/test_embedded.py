@@ -124,6 +124,7 @@ async def test_workers_share_one_node_that_outlives_each_of_them(data: Path) -> 
         assert 3 == entry.value
 
 
+@pytest.mark.long
 async def test_requests_succeed_after_the_node_has_died(data: Path) -> None:
     async with crdtmesh.embedded("home", data_dir=data, actors=SYSTEM) as mesh:
         for count in (1, 2):
@@ -181,6 +182,7 @@ async def test_process_that_stops_waiting_for_the_node_is_not_its_user(data: Pat
     assert embedded._attachment._connection is None
 
 
+@pytest.mark.long
 async def test_embedded_node_shares_its_data_with_the_command_line(data: Path, tmp_path: Path) -> None:
     node = LocalNode("home", tmp_path, cluster="crdtmesh")
     await node.start()
@@ -373,6 +375,7 @@ def write_release(folder: Path, price: str) -> Path:
     return folder
 
 
+@pytest.mark.long
 async def test_only_a_program_with_changed_code_that_loads_replaces_the_host(
     data: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -405,6 +408,7 @@ async def test_only_a_program_with_changed_code_that_loads_replaces_the_host(
         assert 97 == price
 
 
+@pytest.mark.long
 async def test_longest_attached_program_with_actors_decides_the_host(data: Path, start_server) -> None:
     async with crdtmesh.embedded("home", data_dir=data) as script:
 
@@ -427,6 +431,7 @@ async def test_longest_attached_program_with_actors_decides_the_host(data: Path,
         assert b"embedded.code_waits" in await end_server(successor)
 
 
+@pytest.mark.long
 async def test_release_gets_its_environment_when_the_old_server_has_left(data: Path, start_server) -> None:
     async with crdtmesh.embedded("home", data_dir=data) as script:
 
@@ -448,6 +453,7 @@ async def test_release_gets_its_environment_when_the_old_server_has_left(data: P
         assert await runs(2, "new")
 
 
+@pytest.mark.long
 async def test_release_that_needs_its_environment_loads_when_the_old_server_has_left(data: Path, start_server) -> None:
     async with crdtmesh.embedded("home", data_dir=data) as script:
 
@@ -472,6 +478,7 @@ async def test_actors_in_a_program_and_actors_of_a_module_do_not_share_a_node(da
         await crdtmesh.embedded("home", data_dir=data, actors=system).__aenter__()
 
 
+@pytest.mark.long
 async def test_server_gets_its_host_back_after_a_later_program_has_restarted_the_node(data: Path, start_server) -> None:
     server = await start_server("shop", 1, "live")
     await start_server("shop", 1, "cron")
@@ -536,6 +543,7 @@ with {line} as mesh:
 """
 
 
+@pytest.mark.long
 async def test_guide_joins_a_second_machine_and_keeps_the_data_of_the_first(tmp_path: Path) -> None:
     guide = (Path(__file__).parents[3] / "docs/guides/recipes.md").read_text().partition("### Several machines")[2]
     # Both machines are on loopback here, and get their ports and their peer from the environment.

@@ -83,6 +83,7 @@ async def test_second_loopback_address_and_long_socket_path_are_refused_with_a_r
     assert "path of 104 bytes exceeds the system's 103" in socket.err
 
 
+@pytest.mark.long
 async def test_trial_cluster_survives_a_partition_and_a_crash(folder):
     ran = await Machine("darwin", TMPDIR=str(folder)).crdtmesh("demo", "--seconds", "5", "--format", "json")
 

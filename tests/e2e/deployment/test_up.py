@@ -45,6 +45,7 @@ async def test_output_error_is_reported_in_one_line() -> None:
     assert b"error: the output can't be written: No space left on device\n" == error
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("is_full", [False, True])
 async def test_node_keeps_running_if_its_output_is_unwritable(tmp_path: Path, is_full: bool) -> None:
     """Either the pipe has no reader, or the disk of the log file is full."""

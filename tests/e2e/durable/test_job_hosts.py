@@ -12,6 +12,7 @@ from tests.e2e.cli import crdtmesh, eventually
 from tests.e2e.conftest import Nodes, start_trio
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("is_killed", [False, True])
 async def test_a_job_restarts_elsewhere_only_if_its_node_is_killed(nodes: Nodes, is_killed: bool) -> None:
     trio = await start_trio(nodes)

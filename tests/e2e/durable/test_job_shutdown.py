@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 import signal
 
+import pytest
+
 from crdtmesh.sdk.client.client import Client
 from tests.e2e.cli import eventually
 from tests.e2e.conftest import hosted, linked
@@ -22,6 +24,7 @@ def starts(folder, name):
     return len((folder / name).read_text().split())
 
 
+@pytest.mark.long
 async def test_rolling_restart_lets_jobs_finish_and_serves_their_calls(nodes, tmp_path):
     flags = *ACTORS, "--drain-timeout-s", "60"
     a = await nodes.start("a", *flags)

@@ -15,6 +15,7 @@ from tests.e2e.cli import crdtmesh, eventually
 from tests.e2e.conftest import Nodes, Trio, start_trio
 
 
+@pytest.mark.long
 async def test_named_subscription_keeps_messages_while_it_has_no_reader(trio: Trio) -> None:
     async with Client(trio.a.grpc) as a, Client(trio.b.grpc) as b, Client(trio.c.grpc) as c:
         async with contextlib.aclosing(b.subscribe("test", "orders", name="billing")) as messages:
@@ -124,6 +125,7 @@ async def test_schedule_that_replaces_another_says_so(trio: Trio) -> None:
         await client.drop_calls(*[call.id for call in await client.kept_calls() if "Tokyo" in call.times])
 
 
+@pytest.mark.long
 async def test_three_consumers_share_a_group_and_killing_a_node_loses_no_message(nodes: Nodes) -> None:
     trio, count = await start_trio(nodes), 3_000
     got: dict[str, list[int]] = {node.name: [] for node in trio.all}

@@ -224,6 +224,7 @@ def of_streams(objects):
     return {name: count for name, count in objects.items() if name.startswith(owners)}
 
 
+@pytest.mark.sampled(6)
 @pytest.mark.parametrize("visit", KINDS)
 async def test_ended_stream_leaves_nothing(node, visit):
     await visit(node)  # the first use of a kind fills caches

@@ -94,6 +94,7 @@ async def follow(machine: Machine, title: str, block: int, call_id: str = "") ->
     return "".join([await machine.run(line) for line in lines if not line.startswith("#")])
 
 
+@pytest.mark.long
 async def test_wrong_data_is_restored_from_a_backup_or_rebuilt_from_events(office: Machine) -> None:
     async with client_of(office) as client:
         prices = client.map("shop", "prices")
@@ -111,6 +112,7 @@ async def test_wrong_data_is_restored_from_a_backup_or_rebuilt_from_events(offic
         assert 251 == await client.invoke("shop", "ledger", "pay", 1)
 
 
+@pytest.mark.long
 async def test_runaway_queue_is_paused_dropped_and_resumed(office: Machine) -> None:
     (office.folder / "fixed").touch()
     async with client_of(office) as client:
@@ -123,6 +125,7 @@ async def test_runaway_queue_is_paused_dropped_and_resumed(office: Machine) -> N
         assert {"welcome"} == {*await eventually(client.set("shop", "mailer").get)}
 
 
+@pytest.mark.long
 async def test_stuck_work_is_listed_and_then_cancelled_dropped_or_retried(office: Machine) -> None:
     async with client_of(office) as client:
         job = await client.submit("shop", "importer", "run", job_id="import-7")
@@ -149,6 +152,7 @@ async def test_stuck_work_is_listed_and_then_cancelled_dropped_or_retried(office
         assert await eventually(is_sent)
 
 
+@pytest.mark.long
 async def test_erased_customer_has_no_state_history_or_waiting_call(office: Machine) -> None:
     async with client_of(office) as client:
         await client.invoke("shop", "ann", "pay", 5, parent="customer")

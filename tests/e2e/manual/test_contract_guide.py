@@ -165,6 +165,7 @@ async def test_retried_requests_are_applied_once_while_a_node_is_killed(nodes: N
     assert [] == [node.name for node in cluster if "contract." in node.log_path.read_text()]
 
 
+@pytest.mark.long
 async def test_retried_deletion_spares_each_successor_while_a_node_is_killed(nodes: Nodes, project: Machine) -> None:
     cluster = await start_cluster(nodes)
     victim = cluster[0]

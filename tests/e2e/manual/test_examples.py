@@ -37,6 +37,7 @@ expected 820 cents, got 500 (not_applied)
 WORKED = '{"@type": "type.googleapis.com/google.protobuf.Duration", "value": "5400s"}'
 
 
+@pytest.mark.sampled(4)
 @pytest.mark.parametrize(
     ("name", "expected"),
     [

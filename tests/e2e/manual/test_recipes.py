@@ -77,6 +77,7 @@ async def is_page_up(session: ClientSession) -> bool:
     return False
 
 
+@pytest.mark.long
 async def test_commands_print_what_the_page_says(machine: Machine) -> None:
     found = [(line, expected) for line, expected in commands("guides/recipes.md") if not line.startswith(STARTS)]
     assert len(found) > 8
@@ -188,6 +189,7 @@ async def term_of(leader: asyncio.subprocess.Process) -> int:
     return int((await says(leader, "leader")).split()[-1])
 
 
+@pytest.mark.long
 async def test_list_and_leaders_work_through_a_page_load_and_a_rolling_restart(nodes: Nodes, tmp_path: Path) -> None:
     flags = ("--expected-nodes", "3")
     a = await nodes.start("a", *flags)

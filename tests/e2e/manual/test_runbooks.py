@@ -13,6 +13,8 @@ from collections.abc import AsyncIterator
 from functools import partial
 from pathlib import Path
 
+import pytest
+
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.identity.keys import read_keys
 from crdtmesh.sdk.client.client import Client
@@ -82,6 +84,7 @@ def forget_revocations(shop: Shop, node: LocalNode) -> None:
     shop.identity(node).revocations.unlink(missing_ok=True)
 
 
+@pytest.mark.long
 async def test_stolen_machine_is_locked_out_under_load_and_can_be_readmitted(nodes: Nodes) -> None:
     shop = Shop(nodes)
     office, till, stock = shop.all
@@ -112,6 +115,7 @@ async def test_stolen_machine_is_locked_out_under_load_and_can_be_readmitted(nod
     assert await eventually(lambda: are_the_voters(*shop.all), timeout_s=90)
 
 
+@pytest.mark.long
 async def test_node_that_was_off_refuses_the_stolen_machine_once_it_has_met_a_member(nodes: Nodes) -> None:
     shop = Shop(nodes)
     office, till, stock = shop.all
@@ -143,6 +147,7 @@ async def test_node_that_was_off_refuses_the_stolen_machine_once_it_has_met_a_me
     assert last_write_s(await items(stock), "till") < met_s
 
 
+@pytest.mark.long
 async def test_stolen_ca_key_is_replaced(nodes: Nodes) -> None:
     shop = Shop(nodes)
     await shop.start()
@@ -153,6 +158,7 @@ async def test_stolen_ca_key_is_replaced(nodes: Nodes) -> None:
     assert not await has(shop.office, "secret")
 
 
+@pytest.mark.long
 async def test_stock_of_a_stolen_machine_is_freed_also_after_a_restore_from_before_the_theft(nodes: Nodes) -> None:
     shop = Shop(nodes)
     office, till, stock = shop.all
@@ -186,6 +192,7 @@ async def test_stock_of_a_stolen_machine_is_freed_also_after_a_restore_from_befo
     assert await is_sold_after_the_runbook()
 
 
+@pytest.mark.long
 @needs_linux
 async def test_node_resumes_after_a_full_disk_and_starts_empty_after_a_lost_one(nodes: Nodes) -> None:
     shop = Shop(nodes)
@@ -214,6 +221,7 @@ async def test_sole_survivor_gets_its_majority_back(nodes: Nodes) -> None:
     assert await eventually(lambda: add(shop.office, "alone", "majority"))
 
 
+@pytest.mark.long
 async def test_expired_nodes_serve_and_rejoin_and_an_ageing_node_renews_itself(nodes: Nodes) -> None:
     shop = Shop(nodes)
     await shop.start()
@@ -236,6 +244,7 @@ async def test_expired_nodes_serve_and_rejoin_and_an_ageing_node_renews_itself(n
     assert await eventually(is_renewed)
 
 
+@pytest.mark.long
 async def test_overloaded_node_refuses_updates_says_so_and_recovers(nodes: Nodes) -> None:
     shop = Shop(nodes)
     await shop.start()

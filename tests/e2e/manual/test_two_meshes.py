@@ -48,6 +48,7 @@ async def sites(tmp_path: Path) -> AsyncIterator[Sites]:
         await asyncio.gather(*(node.kill() for node in made.all))
 
 
+@pytest.mark.long
 async def test_orders_of_a_site_reach_the_office_after_an_outage(sites: Sites) -> None:
     orders = {f"order-{number}": f"{number} crates" for number in range(ORDERS)}
 

@@ -25,6 +25,7 @@ def _resident_bytes(pid: int) -> int:
     return int(line.split()[1]) * 1024
 
 
+@pytest.mark.long
 async def test_a_compressed_message_is_no_way_around_the_limit(nodes: Nodes) -> None:
     node = await nodes.start("a")
     before = _resident_bytes(node.pid)

@@ -38,6 +38,7 @@ async def test_beyond_loopback_endpoints_need_a_certificate(tmp_path: Path) -> N
     assert "tokens issue" in ran.err
 
 
+@pytest.mark.long
 async def test_token_authenticates_and_its_role_authorizes(guarded: Guarded) -> None:
     await guarded.start()
     node = guarded.node

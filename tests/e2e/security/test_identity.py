@@ -91,6 +91,7 @@ async def _stays_out(insider: LocalNode, outsider: LocalNode) -> None:
         await asyncio.sleep(0.1)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("wrong", ["authority", "gossip key", "secret", "no identity"])
 async def test_node_with_wrong_credentials_never_joins(nodes: Nodes, identities: Identities, wrong: str) -> None:
     await identities.authority("good", "a", "b")

@@ -64,6 +64,7 @@ async def test_invalid_datagrams_are_counted(trio: Trio) -> None:
     assert await eventually(counted)
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize(
     ("data", "ends"),
     [

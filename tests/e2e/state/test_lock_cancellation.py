@@ -75,6 +75,7 @@ PROGRAMS = {
 }
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("name", PROGRAMS)
 async def test_lock_is_free_after_its_program_has_ended(nodes: Nodes, name: str) -> None:
     node = await nodes.start("a")

@@ -12,6 +12,7 @@ async def sell(node, count):
         await client.counter("shop", "tea", kind="BoundedCounter").decrement(count)
 
 
+@pytest.mark.long
 async def test_till_sells_its_share_alone_after_a_rolling_restart(nodes: Nodes) -> None:
     office = await nodes.start("a")
     other, till = await nodes.start("b", join=office), await nodes.start("c", join=office)

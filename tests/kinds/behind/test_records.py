@@ -148,6 +148,7 @@ def test_late_retry_at_a_majority_waits_for_its_records():
     simulate(story, other)
 
 
+@pytest.mark.long
 def test_stop_counts_toward_retention_as_far_as_two_clocks_confirm_it_and_up_to_a_week():
     async def story(cluster):
         await sales(cluster, "n1", retention="2d").append(1)
@@ -175,6 +176,7 @@ def test_stop_does_not_count_beside_a_node_of_the_previous_release():
     simulate(story, other)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("delay_s", [0, 0.7])
 def test_retry_in_the_first_second_of_a_node_that_has_lost_its_disk_is_applied_once(delay_s):
     async def story(cluster):

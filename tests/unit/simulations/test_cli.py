@@ -82,6 +82,7 @@ def test_interrupt_reports_what_was_done_until_then(monkeypatch: pytest.MonkeyPa
     assert "interrupted after 1 of 9 seeds" in err
 
 
+@pytest.mark.slow
 def test_core_that_raises_fails_its_seed_only(monkeypatch: pytest.MonkeyPatch) -> None:
     def broken(seed: int, options: RunOptions) -> RunResult:
         raise ZeroDivisionError(f"seed {seed}")

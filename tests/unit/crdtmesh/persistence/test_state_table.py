@@ -93,6 +93,7 @@ SqliteStore(SqliteOptions(directory=Path(sys.argv[1]), node="a", cluster="c"), p
 """
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.slow
 @pytest.mark.parametrize("statement", ["DELETE", "COMMIT", "PRAGMA wal_checkpoint"])
 def test_kill_during_the_migration_loses_nothing(old: Path, statement: str) -> None:

@@ -227,6 +227,7 @@ def test_stateless_actor_refuses_operation_ids() -> None:
     assert [] == host.take()
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.slow
 @pytest.mark.parametrize("type_name", ["PNCounter", None])
 def test_ids_of_tasks_displace_each_other_but_not_those_of_clients(type_name: str | None) -> None:

@@ -182,6 +182,7 @@ globals()[sys.argv[2]]()
 """
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("case", "expected"),

@@ -62,6 +62,7 @@ def test_policy_that_names_the_error_sells_once_when_the_stock_is_back():
     scenario()
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(("holder", "cause"), [("n1", "its own share of 100 waits"), ("n2", "has no majority")])
 def test_till_that_restarts_offline_names_the_cause_and_does_not_suggest_reclaim(holder, cause):
     @simulated(shop([]), seeds=[1])

@@ -41,6 +41,7 @@ def burst(client, key="visits", count=BURST):
     return asyncio.gather(*(client.counter("s", key).increment() for _ in range(count)), return_exceptions=True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("timeout_s", "is_complete"), [(4, False), (60, True)])
 @simulated(System("s"), seeds=1, count=1)
 async def test_burst_has_no_unknown_outcomes(cluster, timeout_s, is_complete):
@@ -51,6 +52,7 @@ async def test_burst_has_no_unknown_outcomes(cluster, timeout_s, is_complete):
     assert BURST - len(errors) == await cluster.client().counter("s", "visits").get()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_bulk", [False, True])
 @simulated(System("s"), seeds=1, count=1)
 async def test_burst_of_table_writes_or_appends_keeps_to_its_limit(cluster, is_bulk):
@@ -73,6 +75,7 @@ async def test_burst_of_table_writes_or_appends_keeps_to_its_limit(cluster, is_b
     assert (BULK_LIMIT if is_bulk else LIMIT) == max(counts)
 
 
+@pytest.mark.slow
 @simulated(System("s"), seeds=1, count=1)
 async def test_lock_is_taken_renewed_and_released_during_a_burst(cluster):
     client = cluster.client(timeout=60)
@@ -86,6 +89,7 @@ async def test_lock_is_taken_renewed_and_released_during_a_burst(cluster):
     await running
 
 
+@pytest.mark.slow
 @simulated(System("s"), seeds=1, count=1)
 async def test_unanswered_requests_do_not_hold_up_others_until_their_timeout(cluster):
     client = cluster.client(timeout=60)

@@ -2,6 +2,8 @@
 
 from typing import TYPE_CHECKING
 
+import pytest
+
 from crdtmesh.sdk import Context, PNCounter, System, action
 from crdtmesh.testing import check_actor, simulated
 
@@ -25,6 +27,7 @@ def test_invariant():
     check_actor(system, CarPark, is_not_negative, examples=5)
 
 
+@pytest.mark.slow
 @simulated(system, seeds=1)
 async def test_simulated_test(cluster: SimulatedCluster):
     await cluster.client().invoke("site", "cars", "enter")

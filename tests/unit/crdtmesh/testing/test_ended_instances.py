@@ -132,6 +132,7 @@ async def test_instance_that_a_dead_letter_holds_leaves_the_list_and_its_topics_
         assert [] == await listed(kit)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("ending", ["deletion", "expiry"])
 @simulated(system, seeds=1)
 async def test_retry_by_name_survives_the_restart_of_each_node(cluster, ending):

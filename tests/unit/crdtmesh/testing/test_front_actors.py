@@ -121,6 +121,7 @@ async def test_skipped_route_is_logged_and_repeat_calls_applies_it(route, repeat
     assert warning_count == sum("turn.retried_call" in str(vars(record)) for record in caplog.records)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("called", "name"), [("target", "run"), ("front", "forwarding")])
 async def test_failing_event_keeps_its_first_result_and_says_so(called, name, caplog):
     system = with_front_actor()

@@ -88,6 +88,7 @@ BATCHES = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", BATCHES)
 @simulated(system, seeds=1)
 async def test_batch_neither_encodes_nor_parses_its_large_entry(cluster, kind):
@@ -103,6 +104,7 @@ async def test_batch_neither_encodes_nor_parses_its_large_entry(cluster, kind):
     assert 1_200 == len((await cluster.client().state.get("shop", "entry", kind)).value)
 
 
+@pytest.mark.slow
 @simulated(system, seeds=1)
 async def test_listing_visits_deleted_keys_once_and_finds_them_when_they_return(cluster):
     client = cluster.client()
@@ -124,6 +126,7 @@ async def test_listing_visits_deleted_keys_once_and_finds_them_when_they_return(
     assert [NAMES[7], NAMES[8], "last", "new"] == await keys()
 
 
+@pytest.mark.slow
 @simulated(system, seeds=1)
 async def test_instances_of_a_template_are_listed_without_reading_those_of_others(cluster):
     client = cluster.client()
@@ -143,12 +146,14 @@ async def test_instances_of_a_template_are_listed_without_reading_those_of_other
     assert ([*NAMES[:2], "front"], NAMES[1:]) == (await names("till"), await names("cart"))
 
 
+@pytest.mark.slow
 @simulated(system, seeds=1)
 async def test_templates_are_refused_in_a_listing_of_other_entries(cluster):
     with pytest.raises(InvalidRequest, match="templates"):
         await cluster.client().unary("State.List", state_pb2.ListStateRequest(system="shop", templates=["cart"]), None)
 
 
+@pytest.mark.slow
 @simulated(system, seeds=1)
 async def test_paging_through_waiting_calls_visits_each_about_once(cluster):
     client = cluster.client()
@@ -179,6 +184,7 @@ async def paged(client, **fields):
     return sorted(call.actor.name for call in calls)
 
 
+@pytest.mark.slow
 @simulated(system, seeds=1, count=1)
 async def test_filtered_lists_and_pauses_visit_no_unrelated_calls(cluster):
     client = cluster.client()
@@ -206,6 +212,7 @@ async def test_filtered_lists_and_pauses_visit_no_unrelated_calls(cluster):
         assert visits.call_count < 20, name
 
 
+@pytest.mark.slow
 @simulated(system, seeds=1, count=1)
 async def test_paging_through_schedules_and_timers_visits_each_about_once(cluster):
     client, names = cluster.client(), NAMES[:60]
@@ -221,6 +228,7 @@ async def test_paging_through_schedules_and_timers_visits_each_about_once(cluste
     assert sorted(names[1:] * 2) == await paged(client)
 
 
+@pytest.mark.slow
 @simulated(system, seeds=1, count=1)
 async def test_small_requests_visit_no_backlogs_of_other_subscribers(cluster):
     client, names = cluster.client(), NAMES[:100]
@@ -278,6 +286,7 @@ async def release(client, names):
     return lambda: asyncio.gather(*(lock.__aexit__(None, None, None) for lock in locks))
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.slow
 @pytest.mark.parametrize("prepare", [deletion, rebuild, release])
 @simulated(system, seeds=1, count=1)

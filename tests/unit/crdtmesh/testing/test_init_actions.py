@@ -33,6 +33,7 @@ class Cash:
         return ctx.state["cents"]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(("idle", "cents"), [("2s", 5), ("30s", 5), ("2s", 0)])
 @simulated(system, seeds=1)
 async def test_rebuilt_projection_starts_with_init_even_if_it_is_active(cluster, idle, cents):

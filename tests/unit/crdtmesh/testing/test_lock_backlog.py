@@ -2,6 +2,8 @@
 
 import asyncio
 
+import pytest
+
 from crdtmesh.common.lock_tickets import KEY_PREFIX
 from crdtmesh.sdk import Context, System, action
 from crdtmesh.sdk.transport.unary import UnaryCalls
@@ -17,6 +19,7 @@ class Clerk:
         pass
 
 
+@pytest.mark.slow
 @simulated(system, seeds=1)
 async def test_release_behind_many_updates_succeeds(cluster, monkeypatch):
     client, line, call = cluster.client("n1"), asyncio.Lock(), UnaryCalls.call
@@ -36,6 +39,7 @@ async def test_release_behind_many_updates_succeeds(cluster, monkeypatch):
     assert await client.state.get("shop", KEY_PREFIX + "door", "LWWRegister") is None
 
 
+@pytest.mark.slow
 @simulated(system, seeds=1)
 async def test_local_reads_do_not_prolong_a_release_without_a_majority(cluster):
     client, clock = cluster.client("n1"), asyncio.get_running_loop().time
@@ -54,6 +58,7 @@ async def test_local_reads_do_not_prolong_a_release_without_a_majority(cluster):
     cluster.heal()
 
 
+@pytest.mark.slow
 @simulated(system, seeds=1)
 async def test_later_releases_do_not_let_reads_prolong_an_earlier_one(cluster, monkeypatch):
     client, clock, call = cluster.client("n1"), asyncio.get_running_loop().time, UnaryCalls.call

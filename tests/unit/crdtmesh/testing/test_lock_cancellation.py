@@ -76,6 +76,7 @@ async def fail_group(work, moment):
 CANCELLATIONS = [cancel_once, cancel_repeatedly, time_out, fail_group]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("cancel", CANCELLATIONS)
 @simulated(system, seeds=1)
 async def test_task_that_is_cancelled_while_it_leaves_releases_the_lock(cluster, cancel):
@@ -96,6 +97,7 @@ async def test_task_that_is_cancelled_while_it_leaves_releases_the_lock(cluster,
         assert await client.state.get("shop", KEY_PREFIX + "door", "LWWRegister") is None
 
 
+@pytest.mark.slow
 @simulated(system, seeds=1)
 async def test_acquisition_that_is_cancelled_repeatedly_releases_the_lock(cluster):
     client = await connect(cluster)
@@ -111,6 +113,7 @@ async def test_acquisition_that_is_cancelled_repeatedly_releases_the_lock(cluste
         assert await client.state.get("shop", KEY_PREFIX + "door", "LWWRegister") is None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("cancel", CANCELLATIONS)
 @simulated(system, seeds=1)
 async def test_cancelled_waiter_leaves_the_queue(cluster, cancel):
@@ -126,6 +129,7 @@ async def test_cancelled_waiter_leaves_the_queue(cluster, cancel):
         assert queue is None or not queue.value
 
 
+@pytest.mark.slow
 @simulated(system, seeds=1)
 async def test_cancellation_waits_only_for_the_timeout_of_a_release_without_a_majority(cluster):
     client, is_leaving = await connect(cluster), asyncio.Event()
@@ -146,6 +150,7 @@ async def test_cancellation_waits_only_for_the_timeout_of_a_release_without_a_ma
     cluster.heal()
 
 
+@pytest.mark.slow
 @simulated(system, seeds=1)
 async def test_crashed_program_does_not_release_its_lock(cluster):
     client = await connect(cluster)

@@ -46,6 +46,7 @@ async def test_kit_returns_the_dead_letters_of_all_pages():
         assert [0, 1, 2, 3, 4] == sorted(call.argument for call in await kit.dead_letters())
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("short_pages")
 @simulated(system, seeds=1)
 async def test_cluster_awaits_a_retry_that_is_listed_after_a_page_of_dead_letters(cluster):
@@ -66,11 +67,13 @@ async def backlog():
         yield kit
 
 
+@pytest.mark.slow
 async def test_filter_finds_a_message_after_the_backlog_of_another_subscriber(backlog):
     listed = await work.calls(backlog.unary, {"action": "apologize"}, 10)
     assert [7] == [call["argument"] for call in listed["calls"]]
 
 
+@pytest.mark.slow
 async def test_backlog_of_messages_is_counted_and_listed_up_to_the_limit(backlog):
     default = await kept_calls_of(backlog.unary, 0, None)
     assert 1_000 == len(default.calls)
@@ -82,6 +85,7 @@ async def test_backlog_of_messages_is_counted_and_listed_up_to_the_limit(backlog
     assert sorted(call.id for call in whole.calls) == sorted(ids_in(pages))
 
 
+@pytest.mark.slow
 async def test_drop_by_id_finds_a_message_after_a_backlog(backlog, capsys):
     (message,), _ = await calls._selected_calls(backlog, Selection(action="apologize"), 10, "json")
     await calls._change(backlog, "dropped", backlog.drop_calls, Selection((message.id,)), "text")

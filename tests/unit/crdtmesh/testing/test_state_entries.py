@@ -51,6 +51,7 @@ async def watch(client, types, **options):
             types.add(event.type_name)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("options", "expected"),
     [({}, STATE), ({"revisions": 2}, BOTH), ({"write": "local"}, BOTH), ({"placement": "available"}, BOTH)],

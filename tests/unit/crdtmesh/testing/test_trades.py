@@ -41,6 +41,7 @@ def shop(*, is_guarded=True):
     return system
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("is_guarded", [False, True])
 @pytest.mark.parametrize("late", ["message", "job's reply", "schedule"])
 def test_guard_keeps_a_deleted_instance_gone(late, is_guarded):

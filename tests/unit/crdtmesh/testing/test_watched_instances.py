@@ -65,6 +65,7 @@ async def follow(client, shown):
             shown.append(people)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(("state", "ending"), ENDINGS)
 def test_instance_stays_gone_while_its_reader_watches_reconnects_and_leaves(state, ending):
     options = {"ttl": {"ttl": "5s"}, "passivated": {"idle_timeout": "1s"}}.get(ending, {})

@@ -41,6 +41,7 @@ def test_every_registered_type_has_a_workload_and_a_specification() -> None:
     assert set(registry.names()) == set(MIXES) == set(SPECIFICATIONS)
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.slow
 @pytest.mark.parametrize("name", sorted(MIXES))
 def test_specification_matches_the_type_for_a_single_writer(name: str) -> None:

@@ -52,6 +52,7 @@ def test_run_that_raises_leaves_its_trace_up_to_there(tmp_path: Path, monkeypatc
         write_trace(tmp_path, PLAN, RunResult(seed=4), replay="")
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_hash_is_the_same_in_a_process_whose_strings_hash_differently() -> None:
     result = attempt(20, RunOptions(seconds=0.5, nodes=2), WorkerOptions(repeat_every=10))

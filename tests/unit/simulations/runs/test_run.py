@@ -39,6 +39,7 @@ def test_disk_of_a_node_that_crashes_while_leaving_is_lost_permanently() -> None
     assert [name] == [lost for lost, _ in run.history.wipes]
 
 
+@pytest.mark.slow
 def test_worker_threads_are_fast_after_the_faults_even_on_a_node_that_starts_later() -> None:
     run = Run(RunPlan(seed=1, nodes=2, faulty_ns=0))
     run.start()

@@ -16,6 +16,7 @@ from simulations.runs.workers import run_seeds
 SHORT = RunOptions(seconds=0.2, nodes=2)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_runs_in_progress_at_an_interrupt_end_and_count(monkeypatch: pytest.MonkeyPatch) -> None:
     def interrupted(running: Collection[futures.Future[Any]], **_: Any) -> Any:
@@ -29,6 +30,7 @@ def test_runs_in_progress_at_an_interrupt_end_and_count(monkeypatch: pytest.Monk
         next(runs)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_no_run_starts_after_a_refusal() -> None:
     answers = iter([True, True, False])

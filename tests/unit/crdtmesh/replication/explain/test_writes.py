@@ -38,6 +38,7 @@ async def conflict(cluster, type_name, early, late):
     await cluster.client("n2").sync()
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("type_name", WRITERS)
 @simulated(seeds=1)
 async def test_winner_and_loser_have_their_nodes_and_times_after_a_restart(cluster, type_name):

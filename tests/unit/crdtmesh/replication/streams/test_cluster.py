@@ -29,6 +29,7 @@ async def test_read_selects_by_key_and_time_and_keeps_the_order_of_equal_times(c
     assert (await follow(soil, cursor))[0] == [40]
 
 
+@pytest.mark.long
 @simulated(idle, seeds=1)
 async def test_follower_gets_late_records_at_another_node(cluster):
     cluster.partition("n3")
@@ -68,6 +69,7 @@ async def test_retry_after_a_crash_appends_once(cluster):
     assert await stored(at(cluster, "n3")) == [1]
 
 
+@pytest.mark.long
 @simulated(idle, seeds=1)
 async def test_slow_clock_loses_nothing(cluster):
     """A gateway without a battery has been off for three days, and starts without a network."""
@@ -83,6 +85,7 @@ async def test_slow_clock_loses_nothing(cluster):
     assert (await follow(at(cluster, "n1")))[0] == list(range(10))
 
 
+@pytest.mark.long
 @simulated(idle, seeds=1)
 async def test_fast_clock_deletes_nothing(cluster):
     await append(at(cluster, "n1", retention="5d"), range(10))
@@ -96,6 +99,7 @@ async def test_fast_clock_deletes_nothing(cluster):
     assert (len(offline), len(await stored(at(cluster, "n1")))) == (10, 10), (offline, await stored(at(cluster, "n1")))
 
 
+@pytest.mark.long
 @simulated(idle, seeds=1)
 async def test_retention_counts_from_the_return_of_an_absent_node(cluster):
     """Old records do not return with the node. Its own records count from their arrival."""
@@ -118,6 +122,7 @@ async def test_retention_counts_from_the_return_of_an_absent_node(cluster):
     assert await stored(soil) == []
 
 
+@pytest.mark.long
 @simulated(idle, seeds=1)
 async def test_removed_end_and_removed_run_are_reported(cluster):
     await append(at(cluster, "n1", retention="2h"), [0])
@@ -155,6 +160,7 @@ async def test_corrected_clock_of_a_single_node_removes_nothing(cluster):
     assert (found := await cluster.run("gateway", program, on="n1")) == list(range(10)), found
 
 
+@pytest.mark.long
 @simulated(idle, seeds=1)
 async def test_order_holds_across_restarts(cluster):
     for number in range(8):
@@ -162,6 +168,7 @@ async def test_order_holds_across_restarts(cluster):
     assert (found := (await follow(at(cluster, "n1")))[0]) == list(range(8)), found
 
 
+@pytest.mark.long
 @simulated(idle, seeds=1)
 async def test_trimmed_records_do_not_return_with_a_sealed_block(cluster):
     gateway = at(cluster, "n3")
@@ -226,6 +233,7 @@ def short_marks(monkeypatch):
     monkeypatch.setattr(layout, "SPREAD_MS", 2 * layout.HOUR_MS)
 
 
+@pytest.mark.long
 @pytest.mark.stand_in
 @pytest.mark.usefixtures("short_marks")
 @simulated(idle, seeds=1)
@@ -250,6 +258,7 @@ async def test_marks_wait_for_an_absent_member_so_that_its_trim_is_not_counted_a
     assert {} == parse_cursor(layout.head_key("farm", "soil"), cursor).done
 
 
+@pytest.mark.long
 @simulated(idle, seeds=2, thorough=True)
 async def test_follower_gets_each_record_once_under_faults(cluster):
     """Each acknowledged record arrives once, and each writer's records arrive in order."""
@@ -302,6 +311,7 @@ async def test_append_at_a_majority_has_an_unknown_outcome_in_a_partition(cluste
     assert [2] == await stored(at(cluster, "n1"))
 
 
+@pytest.mark.long
 @simulated(idle, seeds=1)
 async def test_open_follower_resumes_after_a_restart_of_its_node(cluster):
     following = asyncio.create_task(follow(at(cluster, "n2"), seconds=120))

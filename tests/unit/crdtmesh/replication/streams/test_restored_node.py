@@ -24,6 +24,7 @@ async def require_refusal(soil):
     assert "not_applied" == refused.value.outcome
 
 
+@pytest.mark.long
 @pytest.mark.stand_in
 @pytest.mark.parametrize("nodes", [2, 3])
 def test_restored_node_trims_only_after_it_has_caught_up(nodes, monkeypatch):

@@ -185,6 +185,7 @@ def test_dot_that_is_live_in_two_entries_does_not_block_the_repair_of_a_third_re
     assert [("tea", "milk")] * 3 == mesh.values(second)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(5))
 def test_lost_entry_is_restored_while_other_entries_are_written(seed: int) -> None:

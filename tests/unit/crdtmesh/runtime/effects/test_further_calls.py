@@ -105,6 +105,7 @@ def end(host, turn, changes=(), *, fails=False):
         host.answer([(turn.number, TYPE_URL, b"", changes)], [])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("nodes", ["a", pytest.param("ab", marks=pytest.mark.slow)])
 @pytest.mark.parametrize("further", FURTHER)
 @pytest.mark.parametrize("origin", Origin)
@@ -180,6 +181,7 @@ def test_failure_of_a_projections_route_that_is_too_large_to_store_is_reported(m
     assert [FIRST] == [event.actor for event in chain.node.events if isinstance(event, OneWayCallFailed)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("nodes", ["a", pytest.param("ab", marks=pytest.mark.slow)])
 @pytest.mark.parametrize("publisher", ["client", "stateless", "opaque", "crdt"])
 def test_trace_reaches_the_subscriber_of_a_durable_message_in_every_attempt(publisher, nodes):

@@ -377,6 +377,7 @@ def test_single_writer_in_a_chain_applies_a_route_once_across_a_long_pause(node,
     assert [] == list(node.runtime.dead_letters)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_busy_queue_does_not_displace_a_pending_route(node, host):
     start_task(node)

@@ -96,6 +96,7 @@ def loads_in_flight(source, count):
     return node.runtime.reports.active - len(host.take())
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("source", ["message", "timer", "delayed call", "durable message"])
 def test_loads_in_flight_do_not_depend_on_the_number_of_instances(source):
     assert [LOADS_MAX] * 2 == [loads_in_flight(source, count) for count in (200, 2_000)]
@@ -111,11 +112,13 @@ def started_by_one_pass(source, count):
     return node.runtime.reports.active
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("source", ["message", "timer"])
 def test_starts_of_one_pass_do_not_depend_on_the_number_of_instances(source):
     assert [STARTS_PER_PASS_MAX] * 2 == [started_by_one_pass(source, count) for count in (200, 2_000)]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("count", [200, 2_000])
 def test_durable_messages_of_one_batch_do_not_depend_on_the_number_of_instances(count):
     node, _ = alone(template(type_name="PNCounter"))
@@ -160,6 +163,7 @@ def expired_by_one_pass(node, instances):
     return node.replica._removal.count - removed, recorded - sum(map(node.runtime.instances.is_recorded, instances))
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("count", [200, 2_000])
 def test_expiry_of_one_pass_does_not_depend_on_the_number_of_instances(count):
     node, instances = expired(count)
@@ -250,6 +254,7 @@ def test_message_reaches_more_subscribers_than_calls_may_be_in_flight(limit):
 # --- order
 
 
+@pytest.mark.sampled(3)
 @pytest.mark.parametrize("waits_at", ["sender", "owner"])
 @pytest.mark.parametrize("follower", ["call", "call by name", "message", "durable message", "delayed call"])
 def test_nothing_passes_a_waiting_message(follower, waits_at):

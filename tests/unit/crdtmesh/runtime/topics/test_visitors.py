@@ -64,6 +64,7 @@ async def test_many_readers_share_announcements_when_they_come_and_go(cluster):
     assert announce.call_count < len(topics) // 2
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @simulated(system, seeds=1)
 async def test_burst_of_different_topics_is_announced_in_batches_when_they_come_and_go(cluster):

@@ -2,6 +2,8 @@
 
 from dataclasses import dataclass, make_dataclass
 
+import pytest
+
 from crdtmesh.sdk import Context, System, action, applies, follows
 from crdtmesh.testing import ActorTestKit, simulated
 
@@ -79,6 +81,7 @@ async def test_class_selects_events_by_its_name_and_dict_reads_all():
         assert {"changed": 5, "all": 7} == await kit.invoke("shop", "changes", "get")
 
 
+@pytest.mark.slow
 @simulated(system, seeds=1, count=1)
 async def test_status_names_only_the_handler_whose_class_the_source_lacks(cluster):
     await cluster.client().invoke("shop", "tea", "work", parent="shelf")

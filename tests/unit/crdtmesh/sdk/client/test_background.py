@@ -67,6 +67,7 @@ def loop():
     started._loop.close()
 
 
+@pytest.mark.slow
 def test_interrupt_at_any_instruction_leaves_no_call_running(loop, monkeypatch):
     monkeypatch.setattr(background, "_SIGNAL_CHECK_S", 0.001)
     for instructions in range(300):  # enough to start the call, and to wake several times

@@ -142,6 +142,7 @@ async def test_undeclared_rename_cannot_split_a_field(cluster):
     assert TREE == await healed(cluster)
 
 
+@pytest.mark.long
 @simulated(idle, seeds=[1, 2])
 async def test_no_row_is_a_fragment_under_faults(cluster):
     async def edit(node):

@@ -74,6 +74,7 @@ def verdicts(sequences):
         yield steps, all(seat["name"] == seat.get("owner") for seat in after(steps).values())
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.slow
 @pytest.mark.parametrize("first", [(), tuple((replace, key) for key in "abc")], ids=["stored", "replaced"])
 def test_each_record_keeps_its_field_in_all_short_sequences(first):

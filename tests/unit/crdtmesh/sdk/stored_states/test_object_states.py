@@ -254,6 +254,7 @@ class Shelf:
     product: Product
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("unknown", [{}, {"note": "new"}])
 @pytest.mark.parametrize("kind", [FWWRegister, MVRegister])
 def test_reads_of_a_register_do_not_stay_in_memory(kind, unknown):

@@ -86,6 +86,7 @@ async def proxy(node, monkeypatch):
         yield made
 
 
+@pytest.mark.slow
 async def test_subscription_resumes(proxy):
     for _ in range(CUTS):
         async with (
@@ -105,6 +106,7 @@ async def test_subscription_that_can_never_be_sent_is_refused(proxy):
             await anext(client.subscribe("shops", "orders", name="x" * (17 << 20)))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "call",
     [lambda client: client.publish("shops", "sold", 1), lambda client: client.invoke("shops", "list", "add")],

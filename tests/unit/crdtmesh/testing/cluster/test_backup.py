@@ -79,6 +79,7 @@ async def overdue_work(cluster) -> None:
     assert MEMBERS == len(club.bank.charges)
 
 
+@pytest.mark.long
 def test_coming_days_run_from_the_last_write_and_other_systems_give_one_warning(rehearsed) -> None:
     @rehearsed(club.first)
     async def test(cluster) -> None:
@@ -104,6 +105,7 @@ def test_overdue_work_waits_for_the_first_recover(rehearsed) -> None:
     rehearsed(club.first, OTHER, now=WRITTEN + timedelta(days=3))(overdue_work)()
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("show_values", [False, True])
 def test_broken_release_fails_with_its_traceback_and_shows_values_only_on_request(rehearsed, show_values) -> None:
     with pytest.raises(Counterexample, match=r"(?s)in renew.*KeyError: 'founder'") as found:
@@ -128,6 +130,7 @@ def test_dead_letter_is_retried_after_a_rolling_release(rehearsed) -> None:
     test()
 
 
+@pytest.mark.long
 def test_new_work_for_another_system_waits_until_the_test_releases_that(rehearsed) -> None:
     reports = []
     office = System("office")

@@ -107,6 +107,7 @@ def test_idle_test_warns_that_no_handler_ran_and_no_fault_hit() -> None:
     assert ["no handler", "no fault h"] == [str(each.message)[:10] for each in shown]
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_seeds_keep_most_clocks_right_and_interrupt_a_majority_only_briefly() -> None:
     async def test(cluster) -> None:
@@ -160,6 +161,7 @@ for make in (lock_without_fencing, lost_stock):
 """
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_story_and_disks_do_not_depend_on_the_process_or_its_hash_seed() -> None:
     first, second = (

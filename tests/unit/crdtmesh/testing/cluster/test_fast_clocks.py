@@ -34,6 +34,7 @@ async def writing_in_a_partition(cluster):
     await cluster.client("n3").map("shop", "cart").put("eggs", 6)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("story", [isolated_for_a_day, beside_a_majority_while_a_voter_is_down, writing_in_a_partition])
 def test_entry_outlives_one_fast_clock(story):
     @simulated(NO_ACTORS, seeds=1)
@@ -49,6 +50,7 @@ def test_entry_outlives_one_fast_clock(story):
     run()
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("is_isolated", [False, True])
 def test_ttl_of_a_write_at_a_slow_clock_counts_from_the_time_of_the_voters(is_isolated):
     @simulated(NO_ACTORS, seeds=1)
@@ -74,6 +76,7 @@ def test_ttl_of_a_write_at_a_slow_clock_counts_from_the_time_of_the_voters(is_is
     run()
 
 
+@pytest.mark.long
 def test_node_without_hosts_notices_that_the_other_voters_have_corrected_their_clocks():
     async def scenario(cluster):
         for node in "n2", "n3":
@@ -103,6 +106,7 @@ def test_right_clock_shows_an_entry_again_once_the_other_voters_have_corrected_t
     simulate(scenario, NO_ACTORS)
 
 
+@pytest.mark.long
 def test_non_voter_empties_no_entry_after_it_has_reached_only_the_voter_with_a_fast_clock():
     async def scenario(cluster):
         cluster.add("n3", votes=False)
@@ -146,6 +150,7 @@ def shop():
     return system
 
 
+@pytest.mark.long
 def test_fast_clock_without_a_majority_ends_no_instance_history_or_operation_id_and_claims_no_occurrence():
     @simulated(shop(), seeds=1)
     async def run(cluster):
@@ -172,6 +177,7 @@ def test_fast_clock_without_a_majority_ends_no_instance_history_or_operation_id_
     run()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("node", "absent_s"), [("n1", 65), ("n2", 5)])  # a clock's reading lasts 60 s
 def test_two_fast_clocks_of_five_end_nothing_although_two_other_voters_are_absent(node, absent_s):
     async def scenario(cluster):
@@ -204,6 +210,7 @@ def test_two_fast_clocks_of_five_end_nothing_although_two_other_voters_are_absen
     simulate(scenario, shop(), nodes=5)
 
 
+@pytest.mark.long
 def test_till_that_is_offline_for_35_days_removes_its_short_lived_keys():
     @simulated(NO_ACTORS, seeds=1, count=2)
     async def run(cluster):

@@ -79,6 +79,7 @@ def failing(options: dict) -> System:
     return system
 
 
+@pytest.mark.sampled(1)
 @KINDS
 def test_exceptions_without_a_caller_warn_once_each_with_their_tracebacks(options: dict) -> None:
     async def test(cluster) -> None:
@@ -97,6 +98,7 @@ def test_exceptions_without_a_caller_warn_once_each_with_their_tracebacks(option
     assert not any("sdk/host" in each for each in found)
 
 
+@pytest.mark.sampled(1)
 @KINDS
 def test_exceptions_that_are_received_stored_or_deliberate_do_not_warn(options: dict) -> None:
     async def test(cluster) -> None:
@@ -117,6 +119,7 @@ def test_exceptions_that_are_received_stored_or_deliberate_do_not_warn(options: 
     assert [] == warnings_of(failing(options), test, count=3)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("state", [None, dict, PNCounter])
 def test_timer_and_init_warn_but_not_a_schedule_or_an_outside_error(state) -> None:
     system, service = System("app"), Mock()
@@ -169,6 +172,7 @@ def test_handled_exception_does_not_warn_if_a_fault_loses_its_reply() -> None:
     assert [] == warnings_of(running(handler), test)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("clients", "kinds", "options", "count"),
     [

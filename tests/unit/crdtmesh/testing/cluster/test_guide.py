@@ -42,6 +42,7 @@ def run_pytest(folder: Path, *arguments: str) -> str:
     return subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False, timeout=600).stdout
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_mistake_of_the_guide_fails_and_its_cure_passes_that_seed(tmp_path: Path) -> None:
     _, section = GUIDE.read_text().split("\n## Testing under faults\n")

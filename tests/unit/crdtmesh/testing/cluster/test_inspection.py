@@ -1,5 +1,7 @@
 """Programs that look at an actor's state, and at who wrote it."""
 
+import pytest
+
 from crdtmesh.sdk import Context, LWWMap, ORSet, PNCounter, System, action
 from crdtmesh.testing import simulated
 
@@ -34,6 +36,7 @@ class Office:
         return await ctx.actor("farm", "litres").get()
 
 
+@pytest.mark.slow
 @simulated(system, count=1, seeds=1)
 async def test_built_in_get_returns_the_value_of_a_crdt(cluster):
     client = cluster.client()
@@ -44,6 +47,7 @@ async def test_built_in_get_returns_the_value_of_a_crdt(cluster):
     assert ["rye"] == await client.invoke("farm", "crops", "get", returns=list[str])
 
 
+@pytest.mark.slow
 @simulated(system, count=2, seeds=1)
 async def test_explanation_names_the_writer_at_each_node_and_after_its_restart(cluster):
     await cluster.client("n2").invoke("farm", "zones", "fill", node="n2")

@@ -208,6 +208,7 @@ async def connect_a_client(address) -> None:
     await Client(f"127.0.0.2:{address[1]}").status()
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     "connect", [connect_on_the_loop, connect_and_ignore_the_error, connect_in_a_thread, connect_a_client]
 )
@@ -257,6 +258,7 @@ def lock_twice(ctx) -> None:
         pass
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(("handler", "is_threaded"), [(sleep_with_a_lock, True), (spin, True), (lock_twice, False)])
 def test_blocked_handler_fails_the_run_with_its_name(handler, is_threaded: bool, monkeypatch) -> None:
     def block(ctx) -> None:
@@ -347,6 +349,7 @@ def test_clock_in_a_default_argument_is_replaced_whenever_the_heap_is_frozen() -
         assert {time.monotonic} == {function() for function in functions}
 
 
+@pytest.mark.long
 def test_memory_does_not_grow_with_the_number_of_seeds() -> None:
     application = unknown_as_failed(is_cured=True)
     with simulating():

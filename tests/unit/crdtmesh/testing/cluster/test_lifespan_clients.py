@@ -4,11 +4,14 @@ import asyncio
 import contextlib
 from unittest import mock
 
+import pytest
+
 from crdtmesh.edge.spawn_api import SpawnApi
 from crdtmesh.sdk import Client, Context, System, action
 from tests.applications.machines import simulate
 
 
+@pytest.mark.slow
 def test_live_copy_and_actor_list_in_a_lifespan_do_not_wait_for_the_host():
     listed = []
 

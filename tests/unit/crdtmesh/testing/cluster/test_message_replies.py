@@ -67,6 +67,7 @@ def check_reply_after_crash(state: type, receipt: str, outage: str) -> None:
     run()
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("state", "size_bytes", "outage"),
@@ -76,6 +77,7 @@ def test_result_survives_a_crash_before_its_reply_is_stored(state: type, size_by
     check_reply_after_crash(state, "r" * size_bytes, outage)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("pause", "outcome", "replies"),
     [("1s", "receipt", ["failed", "receipt"]), ("1h", "receipt", ["failed", "receipt"]), ("1s", OSError(), ["failed"])],

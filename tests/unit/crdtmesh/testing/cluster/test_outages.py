@@ -21,6 +21,7 @@ def time_s(run: Run, text: str) -> float:
     return next(line.at_ns for line in run.story.lines if text in line.text) / 1e9
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(("count", "block_s", "outage_s"), [(2, 3_600, 3_600), (3, 50_000, 43_200)])
 def test_outage_outlasts_a_refusal_and_ends_by_itself_or_with_its_block(count, block_s, outage_s) -> None:
     def refuse(ctx) -> None:
@@ -81,6 +82,7 @@ def test_default_clients_are_spread_only_if_thorough(is_thorough: bool, nodes: s
     passes(test, running(lambda ctx: ctx.node_name, concurrent=True), count=3, is_thorough=is_thorough)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(("ending", "stays_open"), [("crash", False), ("crash", True), ("stop", True)])
 def test_night_with_all_nodes_off_passes(ending: str, stays_open: bool) -> None:
     async def test(cluster) -> None:

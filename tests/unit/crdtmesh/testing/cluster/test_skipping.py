@@ -44,6 +44,7 @@ def system_with(state, ran):
     return system
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("absent", NODES)
 @pytest.mark.parametrize("fault", ["crash", "partition"])
 @pytest.mark.parametrize("state", [dict, PNCounter])
@@ -72,6 +73,7 @@ def test_due_work_runs_while_a_voter_is_absent(state, fault, absent):
     run()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("minutes", "is_too_long"), [(30, False), (60, False), (120, True)])
 def test_waits_for_an_absent_voter_do_not_count_toward_the_limit_of_a_run(minutes, is_too_long, monkeypatch):
     monkeypatch.setattr(skipping, "BUSY_S_MAX", 170)

@@ -101,6 +101,7 @@ async def request(client, way, alarm):
         await client.publish("shop", "alarms" if way == "ordered message" else "notes", alarm, keep=True)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("way", ["call", "message", "ordered message"])
 @pytest.mark.parametrize("state", [GCounter, None], ids=["CRDT", "stateless"])
 def test_work_finds_the_one_host_that_can_read_it(state, way):
@@ -140,6 +141,7 @@ def test_work_that_no_host_can_read_waits_for_a_release(state, upgraded):
     roll_out()
 
 
+@pytest.mark.long
 def test_occurrence_waits_for_a_majority_through_a_simulated_night():
     system, runs = System("farm"), []
 

@@ -127,6 +127,7 @@ def all_calls_count(state, calls):
     assert len(calls) == state.value
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.slow
 @pytest.mark.parametrize("name", MISTAKES)
 def test_mistake_is_found_with_default_settings_and_its_story_replays(name):
@@ -138,6 +139,7 @@ def test_mistake_is_found_with_default_settings_and_its_story_replays(name):
     assert lines[-1].endswith(f"# {replay(found.value.story, mistakes).value!r}")
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.parametrize("name", MISTAKES)
 def test_cured_actor_passes(name):

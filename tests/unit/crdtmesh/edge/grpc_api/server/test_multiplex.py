@@ -241,6 +241,7 @@ async def test_simultaneous_calls_wait_for_the_stream(served: Served) -> None:
         served.calls.close()
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.slow
 async def test_simultaneous_calls_are_never_refused_at_random(served: Served) -> None:
     async with grpc.aio.insecure_channel(f"127.0.0.1:{served.server.port}") as channel:

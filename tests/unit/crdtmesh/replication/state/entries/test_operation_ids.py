@@ -180,6 +180,7 @@ def test_retry_on_a_removed_entry_returns_an_empty_value_and_creates_no_entry() 
         mesh.forget_all("a")
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_ids_of_a_key_are_bounded() -> None:
     mesh = Mesh("a")
@@ -281,6 +282,7 @@ def test_long_job_keeps_its_latest_ids_in_bounded_room_and_displaces_no_hold(mon
         assert operation_ids.held_since_ms(ids, name, owner, NO_JOBS_MS) < NO_JOBS_MS
 
 
+@pytest.mark.slow
 def test_latest_ids_are_kept_if_the_clock_stands_still() -> None:
     mesh = Mesh("a")
     ids = [f"{number:04}" for number in reversed(range(OPERATION_IDS_PER_KEY_MAX + 2 * PRUNE_EVERY))]

@@ -442,6 +442,7 @@ def test_clock_that_is_ahead_does_not_hide_an_instance(cluster):
     assert WHOLE == parts(cluster.nodes["b"], SET_KEY)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.slow
 @pytest.mark.parametrize("has_state", [True, False])
 @pytest.mark.parametrize("partition", [("ac", "bc"), ("ab", "bc")], ids=["alone", "with-one-voter"])

@@ -127,6 +127,7 @@ def test_handlers_are_matched_by_name_and_events(stored, declared, expected):
     assert (expected, {}) == ({action: each.follow.track for action, each in matched.items()}, ambiguous)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.slow
 @pytest.mark.parametrize("from_start", [True, False])
 @pytest.mark.parametrize("handler", ["count", "on_put", Handler("on_put", ("Put",), ("count",))], ids=str)

@@ -240,6 +240,7 @@ def test_projection_with_routes_gets_an_event_after_a_burst_of_unwanted_events_t
     assert ["1", "2"] == shop.of("ann")
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_offsets_of_many_sources_move_to_companion_entries() -> None:
     node = agreeing()

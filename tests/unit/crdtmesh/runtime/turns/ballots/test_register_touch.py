@@ -17,6 +17,7 @@ class Cart:
         ctx.state["milk"] = 1
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.slow
 @pytest.mark.parametrize("key", ["seat", "cart"])
 @pytest.mark.parametrize("ttl", [0, 600])

@@ -105,6 +105,7 @@ def check_cell(origin, first, does, target, reason, delay, *, busy_count=2 * SMA
     assert int(does != "nested") == mesh.ran[PRINTER]
 
 
+@pytest.mark.sampled(5)
 @pytest.mark.slow
 @pytest.mark.parametrize("cell", covering_pairs(CELLS), ids="-".join)
 def test_each_state_changes_once_for_every_pair_of_circumstances(cell, small_window):
@@ -117,6 +118,7 @@ def test_each_state_changes_once_in_every_combination(cell, small_window):
     check_cell(*cell)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_dead_letter_is_booked_once_after_2000_routes_of_other_actors():
     check_cell("call", STATELESS, "forward", "busy", "dead letter", "hour", busy_count=2_000)

@@ -110,6 +110,7 @@ class Office:
         return [entry for entry in entries if not entry.startswith("other")]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("ledger", LEDGERS)
 @pytest.mark.parametrize(
     ("kind", "how", "is_caught_up"), [("call", "nested", False), ("call", "pipe", True), ("message", "nested", True)]
@@ -137,6 +138,7 @@ def test_call_of_work_that_another_node_has_finished_is_not_applied_again(kind, 
     passes(test, office.system, count=3)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(("kind", "ledger"), list(zip(["call", "message", "job"], LEDGERS, strict=True)))
 def test_call_of_unfinished_work_runs_at_a_busy_actor(kind, ledger):
     office = Office("nested", ledger, attempts=1)
@@ -152,6 +154,7 @@ def test_call_of_unfinished_work_runs_at_a_busy_actor(kind, ledger):
     assert [] == office.errors
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("ledger", LEDGERS)
 def test_job_that_was_submitted_in_a_partition_makes_its_call_as_the_partition_heals(ledger):
     office = Office("nested", ledger, attempts=1)
@@ -171,6 +174,7 @@ def test_job_that_was_submitted_in_a_partition_makes_its_call_as_the_partition_h
     assert [] == office.errors
 
 
+@pytest.mark.long
 def test_cancelled_job_cleans_up_at_a_busy_actor():
     office = Office("nested", LEDGERS[0])
 

@@ -224,6 +224,7 @@ def mesh_that_forwards_its_messages(monkeypatch, first):
     return mesh
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("first", [STATELESS, CRDT])
 def test_route_of_a_forwarded_message_waits_while_its_target_has_no_host(first, monkeypatch):
     mesh = mesh_that_forwards_its_messages(monkeypatch, first)

@@ -153,6 +153,7 @@ def test_offsets_that_were_read_from_a_majority_stay_valid_when_the_ballot_is_us
     assert not node.runtime.action_stats.counts["shop", "sales", "echo"].outcomes["undone"]
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_state_stays_small_while_each_commit_has_the_offsets_of_many_sources():
     host = behind({f"c{number}-": 1 for number in range(8 * INSIDE_MAX)})

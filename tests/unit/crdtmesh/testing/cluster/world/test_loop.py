@@ -7,6 +7,8 @@ import random
 from collections.abc import Coroutine
 from typing import Any
 
+import pytest
+
 from crdtmesh.testing.cluster.world.clocks import MachineClock
 from crdtmesh.testing.cluster.world.loop import VirtualLoop
 from crdtmesh.testing.cluster.world.scheduler import SECOND_NS, Scheduler
@@ -107,6 +109,7 @@ def test_uncaught_exception_is_reported() -> None:
     assert "ZeroDivisionError" in bench.failures[0]
 
 
+@pytest.mark.slow
 def test_exception_in_a_killed_process_is_reported_unless_a_task_was_about_to_take_it() -> None:
     bench = Bench()
 

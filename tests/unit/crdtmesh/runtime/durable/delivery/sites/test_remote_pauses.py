@@ -40,6 +40,7 @@ def work(shop, host, seconds):
     return seen
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.slow
 @pytest.mark.parametrize("is_active", [False, True])
 @pytest.mark.parametrize("names", ["a", "abc"])

@@ -370,6 +370,7 @@ def run_with_faults(seed: int, steps: int) -> None:
     assert sorted(sales) == office.booked()
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.slow
 @pytest.mark.parametrize(("seed", "steps"), [(0, 15), (43, 30)])
 @pytest.mark.usefixtures("small_bound")
