@@ -12,7 +12,7 @@ export TESTS_STAGE_TIMES=${TESTS_STAGE_TIMES:-$work/times}
 
 # `make test` runs tests/unit and these files, without the tests that are marked `slow`. `make test-all` adds the rest.
 QUICK_SEEDED=(tests/property/test_crdt_{laws,specifications}.py tests/simulation/test_seeds.py tests/kinds)
-QUICK_E2E=(tests/e2e/cluster/test_crashes.py tests/e2e/cluster/test_levels.py tests/e2e/manual/test_readme.py)
+QUICK_E2E=(tests/e2e/cluster/test_levels.py tests/e2e/manual/test_readme.py)
 
 # The tests that `make test-all` selects. `make test-long` runs the others.
 NOT_LONG=(-m "not long")

@@ -34,7 +34,7 @@ def test_sides_alternate_and_the_warm_up_is_not_counted(capsys: pytest.CaptureFi
 def test_fixed_rate_and_its_duration_are_the_same_for_fast_and_slow_sides() -> None:
     paced: list[tuple[str, float, float]] = []
 
-    def client(command: tuple[str], job: Job) -> Sample:
+    def client(command: tuple[str], job: Job, _python: str) -> Sample:
         if job.rate is not None:
             paced.append((command[0], job.rate, job.seconds))
         return Sample(rate=500, p99_ms=9) if command == ("slow",) else Sample(rate=5000, p99_ms=2)

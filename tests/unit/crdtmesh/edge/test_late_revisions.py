@@ -1,6 +1,7 @@
 """A deletion removes a revision that is saved while it runs, but no other map under the same key."""
 
 from crdtmesh.edge.deletion import Removal
+from crdtmesh.edge.grpc_api import stored_formats
 from crdtmesh.sdk import Context, LWWMap, System, action
 from tests.unit.crdtmesh.sdk.deployments import deployment
 
@@ -29,6 +30,8 @@ async def test_deletion_of_a_former_single_writer_state_spares_the_map_of_its_su
 
     async with deployment(release(dict)) as mesh:
         await mesh.call("ann", "add", "tea")
+        # stored data: no type is declared for the states of an earlier release, so another type is not refused.
+        monkeypatch.setattr(stored_formats._Stored, "has_states", lambda *_: False)
         await mesh.deploy(release(LWWMap))
         monkeypatch.setattr(Removal, "_remove", remove_and_call_successor)
 
