@@ -51,7 +51,7 @@ def stage(pages: Path) -> None:
         target.parent.mkdir(parents=True, exist_ok=True)
         if source.suffix == ".md":
             is_searched = not str(source.relative_to(ROOT)).startswith(_FOR_CONTRIBUTORS)
-            target.write_text(("" if is_searched else _NOT_SEARCHED) + _relinked(source, pending), encoding="utf-8")
+            target.write_text(("" if is_searched else _NOT_SEARCHED) + _relinked(source, pending))
         else:
             shutil.copyfile(source, target)
 
@@ -75,7 +75,7 @@ def _relinked(page: Path, linked: list[Path]) -> str:
     def html(link: re.Match[str]) -> str:
         return f'{link["attribute"]}="{destination(link["path"])}"'
 
-    parts = _FENCE.split(page.read_text(encoding="utf-8"))
+    parts = _FENCE.split(page.read_text())
     parts[::2] = [_HTML_LINK.sub(html, _LINK.sub(markdown, prose)) for prose in parts[::2]]
     return "".join(parts)
 
@@ -84,7 +84,7 @@ def navigation() -> list[object]:
     """Returns the site's navigation: the sections of `docs/README.md`, with each page under its first link."""
     sections: list[object] = [{"Overview": "repository/index.md"}, {"Contents": "index.md"}]
     seen = set()
-    for section in (DOCS / "README.md").read_text(encoding="utf-8").split("\n## ")[1:]:
+    for section in (DOCS / "README.md").read_text().split("\n## ")[1:]:
         entries = []
         for link in _LINK.finditer(section):
             if (path := str(staged_path((DOCS / link["path"]).resolve()))) not in seen:
@@ -106,8 +106,8 @@ def build(folder: Path) -> Path:
     stage(folder / "pages")
     (folder / "pages" / "assets").mkdir()
     shutil.copyfile(MERMAID, folder / "pages" / "assets" / "mermaid.js")
-    settings = (SETTINGS / "mkdocs.yml").read_text(encoding="utf-8")
-    (folder / "mkdocs.yml").write_text(f"{settings}nav: {json.dumps(navigation())}\n", encoding="utf-8")
+    settings = (SETTINGS / "mkdocs.yml").read_text()
+    (folder / "mkdocs.yml").write_text(f"{settings}nav: {json.dumps(navigation())}\n")
     if subprocess.run([sys.executable, "-m", "zensical", "build", "--strict"], cwd=folder, check=False).returncode:
         sys.exit("the site was not built; see the messages above")
     return folder / "site"

@@ -46,7 +46,7 @@ def _unassigned_releases(body: str) -> Iterator[str]:
 
 def main() -> None:
     """Exits with an error that names the miscompiled functions, if there are any."""
-    if names := miscompiled(Path(sys.argv[1]).read_text(encoding="utf-8")):
+    if names := miscompiled(Path(sys.argv[1]).read_text()):
         sys.exit(f"mypyc miscompiles {', '.join(names)}; see {Path(__file__).name} for how to rewrite them")
 
 

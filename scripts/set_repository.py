@@ -20,8 +20,8 @@ _ADDRESS: Final = re.compile(r"https://[\w.-]+(?:/[\w.-]+)+")
 
 def names(root: Path) -> tuple[str, str]:
     """Returns the current URL of the repository, and the current path of the Go module."""
-    package = json.loads((root / "sdks/typescript/package.json").read_text(encoding="utf-8"))
-    (module,) = re.findall(r"^module (\S+)$", (root / "sdks/go/go.mod").read_text(encoding="utf-8"), re.MULTILINE)
+    package = json.loads((root / "sdks/typescript/package.json").read_text())
+    (module,) = re.findall(r"^module (\S+)$", (root / "sdks/go/go.mod").read_text(), re.MULTILINE)
     return package["repository"]["url"].removeprefix("git+").removesuffix(".git"), module
 
 
@@ -32,10 +32,10 @@ def set_repository(root: Path, address: str, files: Iterator[Path]) -> None:
     # The placeholder URL contains the placeholder module path, so replace both in one pass.
     path = re.compile(rf"{re.escape(old)}|{re.escape(old_module)}(?![\w-])")
     for file in files:
-        text = file.read_text(encoding="utf-8")
+        text = file.read_text()
         changed = path.sub(lambda found: address if found[0] == old else module, text)
         if changed != text:
-            file.write_text(changed, encoding="utf-8")
+            file.write_text(changed)
 
 
 def _run(*command: str) -> str:

@@ -40,7 +40,7 @@ class Round:
 
 def load(path: Path) -> list[Round]:
     """Returns the stored rounds, or an empty list if there is no file."""
-    lines = path.read_text(encoding="utf-8").splitlines() if path.exists() else []
+    lines = path.read_text().splitlines() if path.exists() else []
     return [Round(Series(**each["series"]), each["number"], each["figures"]) for each in map(json.loads, lines)]
 
 
@@ -50,7 +50,7 @@ def store(path: Path, new: Round) -> None:
     kept = [each for each in load(path) if new.number > 1 or (each.series.setting, each.series.row) != name]
     path.parent.mkdir(parents=True, exist_ok=True)
     draft = path.with_suffix(".draft")
-    draft.write_text("".join(f"{json.dumps(asdict(each))}\n" for each in (*kept, new)), encoding="utf-8")
+    draft.write_text("".join(f"{json.dumps(asdict(each))}\n" for each in (*kept, new)))
     draft.replace(path)
 
 

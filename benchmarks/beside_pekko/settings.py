@@ -49,7 +49,7 @@ class Setting(NamedTuple):
             return pekko.VERSION
         if self.name == OURS:
             return results.commit()
-        project = (self.checkout / "pyproject.toml").read_text(encoding="utf-8")
+        project = (self.checkout / "pyproject.toml").read_text()
         return str(re.findall(r'^version = "(.+)"$', project, re.MULTILINE)[0])
 
     def node(self, children: Children, machine: Machine, *, is_durable: bool) -> Node:

@@ -116,7 +116,7 @@ def _measure(given: argparse.Namespace, path: Path) -> list[str]:
     progress(f"commit {commit}: {len(due)} runs to do, with details in {LOG.relative_to(ROOT)}")
     WORK.mkdir(parents=True, exist_ok=True)
     began_s = time.monotonic()
-    with LOG.open("a", encoding="utf-8") as log:
+    with LOG.open("a") as log:
         for position, (step, cores, versions) in enumerate(due, 1):
             step_began_s = time.monotonic()
             left_s = began_s + given.budget - step_began_s

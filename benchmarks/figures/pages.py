@@ -121,7 +121,7 @@ def write(root: Path, runs: Sequence[Run], rounds: Sequence[Round]) -> list[Path
     """Rewrites the blocks of the pages below `root`, and returns their paths. Does nothing if there are no runs."""
     paths = [root / page for page in PAGES] if runs else []
     for path in paths:
-        path.write_text(rendered(path.read_text(encoding="utf-8"), runs, rounds), encoding="utf-8")
+        path.write_text(rendered(path.read_text(), runs, rounds))
     return paths
 
 

@@ -47,7 +47,7 @@ class Run:
 
 def load(path: Path) -> list[Run]:
     """Returns the stored runs, or an empty list if there is no file."""
-    lines = path.read_text(encoding="utf-8").splitlines() if path.exists() else []
+    lines = path.read_text().splitlines() if path.exists() else []
     return [Run(**json.loads(line)) for line in lines]
 
 
@@ -55,7 +55,7 @@ def store(path: Path, run: Run) -> None:
     """Adds a run to the file atomically, in place of an earlier run of the same step and cores."""
     runs = {(each.step, each.cores): each for each in (*load(path), run)}
     draft = path.with_suffix(".draft")
-    draft.write_text("".join(f"{json.dumps(asdict(each))}\n" for each in runs.values()), encoding="utf-8")
+    draft.write_text("".join(f"{json.dumps(asdict(each))}\n" for each in runs.values()))
     draft.replace(path)
 
 
@@ -72,7 +72,7 @@ def _git(*arguments: str) -> str:
 
 def machine(scratch: Path) -> str:
     """Describes the hardware, the file system of the data directories, and the interpreter."""
-    info = Path("/proc/cpuinfo").read_text(encoding="utf-8")
+    info = Path("/proc/cpuinfo").read_text()
     model = re.search(r"^model name\s*: (.+)$", info, re.MULTILINE)
     virtual = "virtual " if " hypervisor" in info else ""
     return (

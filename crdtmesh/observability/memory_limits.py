@@ -79,6 +79,6 @@ def _mounts(root: Path) -> Iterator[_Mount]:
 
 def _lines(path: Path) -> list[str]:
     try:
-        return path.read_text(encoding="utf-8", errors="replace").splitlines()
+        return path.read_text(errors="replace").splitlines()
     except OSError:
         return []

@@ -16,7 +16,6 @@ import sqlite3
 import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
-from itertools import chain
 from pathlib import Path
 from typing import Any, Final
 
@@ -201,7 +200,7 @@ class _SqliteBackend:
             if transaction.only_appends and 0 < len(rows) <= _INSERTED_AT_ONCE:
                 # One statement is a transaction of its own. Around each statement this thread releases the GIL, and
                 # has to wait for it again while the event loop is busy.
-                connection.execute(f"INSERT INTO log VALUES {_placeholders(len(rows))}", [*chain.from_iterable(rows)])
+                connection.execute(f"INSERT INTO log VALUES {_placeholders(len(rows))}", [*row for row in rows])
                 return
             connection.execute("BEGIN IMMEDIATE")
             if transaction.only_appends and not rows:
@@ -245,7 +244,7 @@ class _SqliteBackend:
             batched = len(rows) - len(rows) % _INSERTED_AT_ONCE
             for first in range(0, batched, _INSERTED_AT_ONCE):
                 batch = rows[first : first + _INSERTED_AT_ONCE]
-                connection.execute(_upsert(table, len(batch)), [*chain.from_iterable(batch)])
+                connection.execute(_upsert(table, len(batch)), [*row for row in batch])
             connection.executemany(_upsert(table, 1), rows[batched:])
         connection.executemany("INSERT INTO log VALUES (?, ?, ?)", transaction.appended)
 

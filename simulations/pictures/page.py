@@ -56,4 +56,4 @@ def page_of(picture: Picture, window: Window) -> str:
     }
     # Escape the data so that it cannot close the script element.
     text = json.dumps(data, separators=(",", ":")).replace("</", "<\\/").replace("<!--", "<\\!--")
-    return TEMPLATE.read_text(encoding="utf-8").replace("/*DATA*/null", text, 1)
+    return TEMPLATE.read_text().replace("/*DATA*/null", text, 1)

@@ -32,7 +32,7 @@ def show(trace: Path, out: Path | None, around: str | None, seconds: float | Non
         window = window_of(picture, around, seconds)
     except ValueError as error:
         raise click.UsageError(str(error)) from None
-    out.write_text(SUFFIXES[out.suffix](picture, window), encoding="utf-8")
+    out.write_text(SUFFIXES[out.suffix](picture, window))
     click.echo(
         f"{out}: {len(picture.nodes)} nodes, {len(picture.arrows)} messages, {len(picture.operations)} calls, "
         f"{len(picture.broken())} of them broken"

@@ -188,7 +188,7 @@ def write(path: Path, header: Header, lines: Iterable[dict[str, Any]]) -> None:
     path.parent.mkdir(parents=True, exist_ok=True)
     partial = path.with_name(path.name + ".part")
     try:
-        with partial.open("w", encoding="utf-8") as file:
+        with partial.open("w") as file:
             file.write(json.dumps(asdict(header)) + "\n")
             file.writelines(json.dumps(line) + "\n" for line in lines)
         partial.replace(path)

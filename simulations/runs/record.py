@@ -78,12 +78,12 @@ Record = Sequence[RecordedRange]
 
 def read_record(root: Path) -> list[RecordedRange]:
     """Returns the ranges in the order in which they began."""
-    return [RecordedRange(**each) for each in json.loads((root / RECORD).read_text(encoding="utf-8"))]
+    return [RecordedRange(**each) for each in json.loads((root / RECORD).read_text())]
 
 
 def write_record(root: Path, record: Record) -> None:
     """Writes the record as JSON."""
-    (root / RECORD).write_text(json.dumps([asdict(each) for each in record], indent=1) + "\n", encoding="utf-8")
+    (root / RECORD).write_text(json.dumps([asdict(each) for each in record], indent=1) + "\n")
 
 
 def require_fresh(record: Record, seeds: range, found: Origin, *, of_applications: bool = False) -> None:

@@ -80,12 +80,12 @@ class ResultFile:
             self.done = {result.seed: result for result in results}
         else:
             path.parent.mkdir(parents=True, exist_ok=True)
-            path.write_text(json.dumps(asdict(expected)) + "\n", encoding="utf-8")
+            path.write_text(json.dumps(asdict(expected)) + "\n")
 
     def add(self, result: RunResult) -> None:
         """Appends a result to the file."""
         self.done[result.seed] = result
-        with self._path.open("a", encoding="utf-8") as file:
+        with self._path.open("a") as file:
             # `asdict` would corrupt the Counter fields.
             file.write(json.dumps({item.name: getattr(result, item.name) for item in fields(result)}) + "\n")
 
@@ -96,10 +96,10 @@ def read_results(path: Path) -> tuple[Origin, list[RunResult]]:
     Raises:
         ResultsError: the file is not a results file.
     """
-    text = path.read_text(encoding="utf-8")
+    text = path.read_text()
     whole = text[: text.rfind("\n") + 1]
     if whole != text:
-        path.write_text(whole, encoding="utf-8")
+        path.write_text(whole)
     try:
         head, *lines = [json.loads(line) for line in whole.splitlines()]
         head["options"] = RunOptions(**head["options"])

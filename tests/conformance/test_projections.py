@@ -34,7 +34,7 @@ async def mesh(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Mesh]:
     """One node with the contract, and the user function that it calls."""
     folder = tmp_path_factory.mktemp("projections")
     (folder / "protos").mkdir()
-    (folder / "protos" / "shop.proto").write_text(CONTRACT, encoding="utf-8")
+    (folder / "protos" / "shop.proto").write_text(CONTRACT)
     made = Mesh([])
     await made.start()
     flags = ("--discovery", "none", "--user-function-port", str(made.function.port), "--protos", str(folder / "protos"))

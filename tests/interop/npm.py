@@ -19,15 +19,15 @@ needs_node = pytest.mark.skipif(
 
 def install() -> None:
     """Installs `web/node_modules` if it does not match `web/package.json`."""
-    wanted = (FOLDER / "package.json").read_text(encoding="utf-8")
+    wanted = (FOLDER / "package.json").read_text()
     seen = FOLDER / "node_modules" / ".package.json"
     with (FOLDER / "package.json").open(encoding="utf-8") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        if seen.exists() and seen.read_text(encoding="utf-8") == wanted:
+        if seen.exists() and seen.read_text() == wanted:
             return
         command = ("npm", "install", "--no-package-lock", "--no-audit", "--no-fund", "--ignore-scripts")
         subprocess.run(command, cwd=FOLDER, check=True, capture_output=True)
-        seen.write_text(wanted, encoding="utf-8")
+        seen.write_text(wanted)
 
 
 def node(script: str, *arguments: str | Path) -> str:

@@ -39,7 +39,7 @@ def opened(directory: Path, mesh: Mesh) -> Replica:
 
 def expected() -> dict[str, tuple[str, object]]:
     """Type and value by key."""
-    recorded = json.loads(VALUES.read_text(encoding="utf-8"))
+    recorded = json.loads(VALUES.read_text())
     return {key: (type_name, ast.literal_eval(value)) for key, (type_name, value) in recorded.items()}
 
 

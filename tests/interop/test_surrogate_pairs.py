@@ -31,7 +31,7 @@ def histories():
 def read_by_yjs(tmp_path):
     def read(documents):
         path = tmp_path / "updates.json"
-        path.write_text(json.dumps([[update.hex() for update in updates] for updates in documents]), encoding="utf-8")
+        path.write_text(json.dumps([[update.hex() for update in updates] for updates in documents]))
         return json.loads(npm.node("emoji.mjs", "read", path))
 
     return read

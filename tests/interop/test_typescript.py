@@ -71,10 +71,10 @@ class Limits:
 
 
 def test_compiler_checks_the_arguments_and_results_of_actions(tmp_path: Path) -> None:
-    (tmp_path / "home.ts").write_text(declarations(system), encoding="utf-8")
-    (tmp_path / "use.ts").write_text(USE, encoding="utf-8")
-    (tmp_path / "reserved.ts").write_text(declarations(reserved), encoding="utf-8")
-    (tmp_path / "use_reserved.ts").write_text(USE_RESERVED, encoding="utf-8")
+    (tmp_path / "home.ts").write_text(declarations(system))
+    (tmp_path / "use.ts").write_text(USE)
+    (tmp_path / "reserved.ts").write_text(declarations(reserved))
+    (tmp_path / "use_reserved.ts").write_text(USE_RESERVED)
 
     # If the compiler finds an error, it exits with a failure, which fails the test.
     node("node_modules/typescript/bin/tsc", "--noEmit", "--strict", "--target", "es2026", *tmp_path.glob("use*.ts"))

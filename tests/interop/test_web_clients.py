@@ -44,7 +44,7 @@ async def nodes(tmp_path: Path) -> AsyncIterator[Nodes]:
 async def test_clients_of_web_pages_call_and_read_streams(nodes: Nodes, tmp_path: Path) -> None:
     protos, descriptors = tmp_path / "protos", tmp_path / "descriptors"
     protos.mkdir()
-    (protos / "tour.proto").write_text(PROTO, encoding="utf-8")
+    (protos / "tour.proto").write_text(PROTO)
     descriptors.write_bytes(read_protos(protos).SerializeToString())
     flags = ("--protos", str(protos), "--system", "hello", "--actors", "tests.e2e.streamed:system")
     made = await nodes.start("a", *flags)

@@ -26,20 +26,20 @@ service Counter {{
 async def test_a_changed_contract_is_served_and_an_invalid_one_is_not(nodes: Nodes, tmp_path: Path) -> None:
     file = tmp_path / "protos" / "tour.proto"
     file.parent.mkdir()
-    file.write_text(CONTRACT.format("Add"), encoding="utf-8")
+    file.write_text(CONTRACT.format("Add"))
     flags = ("--protos", str(file.parent), "--system", "hello", "--actors", "tests.e2e.streamed:system")
     node = await nodes.start("a", *flags)
     assert await eventually(lambda: hosted([node]))
     assert {"Add": True, "Sleep": False} == await served(node)
 
-    file.write_text(CONTRACT.format("Sleep"), encoding="utf-8")
+    file.write_text(CONTRACT.format("Sleep"))
     assert await eventually(lambda: _are_served(node, {"Add": False, "Sleep": True}))
 
-    file.write_text("service Counter {", encoding="utf-8")
+    file.write_text("service Counter {")
     assert await eventually(lambda: _warns(node, "tour.proto"))
     assert {"Add": False, "Sleep": True} == await served(node)
 
-    file.write_text(CONTRACT.format("Add"), encoding="utf-8")
+    file.write_text(CONTRACT.format("Add"))
     assert await eventually(lambda: _are_served(node, {"Add": True, "Sleep": False}))
     assert not await _warns(node, "tour.proto")
 

@@ -25,7 +25,7 @@ async def node(nodes: Nodes, tmp_path: Path) -> LocalNode:
     """A node with the contract and its actors."""
     protos = tmp_path / "protos"
     protos.mkdir()
-    (protos / "tour.proto").write_text(PROTO, encoding="utf-8")
+    (protos / "tour.proto").write_text(PROTO)
     flags = ("--protos", str(protos), "--system", "hello", "--actors", "tests.e2e.streamed:system")
     made = await nodes.start("a", *flags)
     assert await eventually(lambda: hosted([made]))

@@ -72,7 +72,7 @@ async def test_methods_of_users_files_call_their_actors(nodes: Nodes, tmp_path: 
 
     protos = tmp_path / "protos"
     protos.mkdir()
-    (protos / "greeter.proto").write_text(PROTO, encoding="utf-8")
+    (protos / "greeter.proto").write_text(PROTO)
     function = UserFunction(echo)
     await function.start()
     try:
@@ -143,7 +143,7 @@ async def greeter(nodes: Nodes, tmp_path: Path) -> AsyncIterator[LocalNode]:
     """A node with the contract, and a user function that echoes its input."""
     protos = tmp_path / "protos"
     protos.mkdir()
-    (protos / "greeter.proto").write_text(PROTO, encoding="utf-8")
+    (protos / "greeter.proto").write_text(PROTO)
     function = UserFunction(_echo)
     await function.start()
     flags = ("--protos", str(protos), "--system", "hello", "--user-function-port", str(function.port))

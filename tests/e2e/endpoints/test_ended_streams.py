@@ -39,7 +39,7 @@ class CensusNode(LocalNode):
     def __init__(self, folder):
         self.path = folder / "census.json"
         (folder / "protos").mkdir()
-        (folder / "protos" / "tour.proto").write_text(PROTO, encoding="utf-8")
+        (folder / "protos" / "tour.proto").write_text(PROTO)
         arguments = ("--discovery", "none", "--protos", str(folder / "protos"), "--system", "hello")
         arguments += ("--actors", "tests.e2e.streamed:system", "--origin-allow", "http://page.example")
         super().__init__(

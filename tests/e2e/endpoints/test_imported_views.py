@@ -35,7 +35,7 @@ class StockList:
 async def test_status_says_what_fills_the_view_until_each_imported_state_has_its_row(nodes, tmp_path):
     protos = tmp_path / "depot.proto"
     views = contract(All="SELECT sku FROM stock_list ORDER BY sku").replace("kind: PROJECTION,", SUBJECTS)
-    protos.write_text(views + SHELF, encoding="utf-8")
+    protos.write_text(views + SHELF)
     node = await nodes.start("a", "--protos", str(protos), "--system", "depot", "--actors", f"{__name__}:system")
     assert await eventually(lambda: hosted([node]))
     async with Client(node.grpc) as client:

@@ -45,7 +45,7 @@ async def node(nodes: Nodes, tmp_path: Path) -> LocalNode:
     """A node that allows browser clients of one origin to call its contract."""
     protos = tmp_path / "protos"
     protos.mkdir()
-    (protos / "tour.proto").write_text(PROTO, encoding="utf-8")
+    (protos / "tour.proto").write_text(PROTO)
     settings = ("--protos", str(protos), "--system", "hello", "--origin-allow", SHOP, "--identity-dir", str(tmp_path))
     made = await nodes.start("a", *settings, "--actors", "tests.e2e.streamed:system")
     assert await eventually(lambda: hosted([made]))
@@ -95,7 +95,7 @@ service Clock {
 
 
 async def test_only_a_streaming_get_takes_a_ticket_from_its_query(nodes: Nodes, tmp_path: Path) -> None:
-    (tmp_path / "clock.proto").write_text(TICKETS_PROTO, encoding="utf-8")
+    (tmp_path / "clock.proto").write_text(TICKETS_PROTO)
     identity = ("--identity-dir", str(tmp_path / "identity"))
     token = (await crdtmesh("tokens", "issue", "backend", "--role", "client", *identity)).out.strip()
     settings = ("--protos", str(tmp_path / "clock.proto"), "--system", "hello", "--origin-allow", SHOP, *identity)

@@ -29,7 +29,7 @@ def query_process(node):
 
 async def test_views_are_answered_by_a_node_without_a_host(nodes, tmp_path):
     (tmp_path / "protos").mkdir()
-    (tmp_path / "protos" / "depot.proto").write_text(VIEWS, encoding="utf-8")
+    (tmp_path / "protos" / "depot.proto").write_text(VIEWS)
     flags = ("--protos", str(tmp_path / "protos"), "--system", "depot")
     a = await nodes.start("a", *flags, "--actors", "tests.e2e.stock:system")
     assert await eventually(lambda: hosted([a]))

@@ -13,7 +13,7 @@ from crdtmesh.sdk import Client
 from tests.e2e.cli import eventually
 from tests.e2e.conftest import Nodes, hosted
 
-GUIDE = (Path(__file__).parents[3] / "docs/guides/contracts.md").read_text(encoding="utf-8")
+GUIDE = (Path(__file__).parents[3] / "docs/guides/contracts.md").read_text()
 MARKS_EXIT = """
 import atexit, pathlib
 atexit.register(pathlib.Path(__file__).with_name("exited").touch)

@@ -34,7 +34,7 @@ pytestmark = pytest.mark.skipif(not NGINX, reason="nginx is not installed")
 async def node(nodes: Nodes, tmp_path: Path) -> LocalNode:
     protos = tmp_path / "protos"
     protos.mkdir()
-    (protos / "tour.proto").write_text(PROTO, encoding="utf-8")
+    (protos / "tour.proto").write_text(PROTO)
     settings = ("--protos", str(protos), "--system", "hello", "--identity-dir", str(tmp_path))
     made = await nodes.start("a", *settings, "--actors", "tests.e2e.streamed:system")
     assert await eventually(lambda: hosted([made]))

@@ -98,7 +98,7 @@ async def test_invalid_http_is_counted_without_a_traceback(trio: Trio) -> None:
     await _pour(trio.b.http, b"GET / HTTP/1.1\r\nHost: localhost\r\n no field\r\n\r\n")
 
     assert 2 == await _count(trio.b, "client.rejected.malformed_message") - before
-    assert "Traceback" not in trio.b.log_path.read_text(encoding="utf-8")
+    assert "Traceback" not in trio.b.log_path.read_text()
 
 
 async def test_unparsable_call_is_a_client_error_and_is_counted(trio: Trio) -> None:

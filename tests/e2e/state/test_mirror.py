@@ -109,7 +109,7 @@ async def test_datasette_and_pandas_read_a_mirror_while_its_node_is_killed(nodes
             return await shown() == ["ann", "bob"]
 
         assert await eventually(has_both)
-        (asked,) = re.findall(r"`(pandas\.read_sql\(.*?\))`", Path("docs/guides/sql.md").read_text(encoding="utf-8"))
+        (asked,) = re.findall(r"`(pandas\.read_sql\(.*?\))`", Path("docs/guides/sql.md").read_text())
         read = await asyncio.create_subprocess_exec(
             *(sys.executable, "-c", f"import pandas, sqlite3; print(*{asked}['name'])"),
             cwd=tmp_path,

@@ -18,7 +18,7 @@ NOT_IN_CALLS = {EVENT_METADATA, ON_OPEN_METADATA, ON_CANCEL_METADATA}
 def test_every_control_key_has_a_row() -> None:
     declared = {key for name, key in vars(call_metadata).items() if name.endswith("_METADATA")}
     for path in Path(crdtmesh.__file__).parent.rglob("*.py"):
-        declared.update(re.findall(r'_METADATA(?:: Final)? = "(crdtmesh\.[^"]+)"', path.read_text(encoding="utf-8")))
+        declared.update(re.findall(r'_METADATA(?:: Final)? = "(crdtmesh\.[^"]+)"', path.read_text()))
     assert NOT_IN_CALLS == declared - HEIRS.keys()
 
 

@@ -51,7 +51,7 @@ service Orders {
 @pytest.fixture(scope="module")
 def document(tmp_path_factory: pytest.TempPathFactory) -> Any:
     folder = tmp_path_factory.mktemp("shop")
-    (folder / "shop.proto").write_text(CONTRACT, encoding="utf-8")
+    (folder / "shop.proto").write_text(CONTRACT)
     return printed(folder)
 
 

@@ -70,7 +70,7 @@ service Shop {
 def shop(tmp_path_factory: pytest.TempPathFactory) -> Transcoding:
     folder = tmp_path_factory.mktemp("protos")
     (folder / "shop").mkdir()
-    (folder / "shop" / "shop.proto").write_text(SHOP, encoding="utf-8")
+    (folder / "shop" / "shop.proto").write_text(SHOP)
     return Transcoding(read_protos(folder))
 
 
@@ -223,14 +223,14 @@ def test_an_answer_is_written_as_the_declared_message(shop: Transcoding) -> None
     "rule", ['get: "/{idd}"', 'get: "/{id.x}"', 'post: "/" body: "ordr"', 'get: "/" response_body: "ordr"']
 )
 def test_an_option_that_names_no_field_is_refused(tmp_path: Path, rule: str) -> None:
-    (tmp_path / "shop.proto").write_text(SHOP.replace('get: "/v1/orders/latest"', rule), encoding="utf-8")
+    (tmp_path / "shop.proto").write_text(SHOP.replace('get: "/v1/orders/latest"', rule))
 
     with pytest.raises(ConfigError, match=r"shop\.Shop\.Latest: .* names '(idd|id\.x|ordr)'"):
         Transcoding(read_protos(tmp_path))
 
 
 def test_a_path_that_no_request_can_have_is_refused(tmp_path: Path) -> None:
-    (tmp_path / "shop.proto").write_text(SHOP.replace('"/v1/orders/latest"', '"v1/latest"'), encoding="utf-8")
+    (tmp_path / "shop.proto").write_text(SHOP.replace('"/v1/orders/latest"', '"v1/latest"'))
 
     with pytest.raises(ConfigError, match=r"shop\.Shop\.Latest: .* 'v1/latest'"):
         Transcoding(read_protos(tmp_path))
@@ -249,10 +249,10 @@ def test_files_that_cannot_be_compiled_are_named(tmp_path: Path) -> None:
         read_protos(tmp_path)
     with pytest.raises(ConfigError, match="descriptor set expected"):
         read_protos(tmp_path / "none")
-    (tmp_path / "bad.proto").write_text("service {", encoding="utf-8")
+    (tmp_path / "bad.proto").write_text("service {")
     with pytest.raises(ConfigError, match=r"bad\.proto"):
         read_protos(tmp_path)
-    (tmp_path / "bad.proto").write_text('import "protos/sizes.proto";', encoding="utf-8")
+    (tmp_path / "bad.proto").write_text('import "protos/sizes.proto";')
     with pytest.raises(ConfigError, match=r"protos/sizes\.proto: File not found(.|\n)*imports begin; .*buf build"):
         read_protos(tmp_path)
 
@@ -281,7 +281,7 @@ service Pages {
 @pytest.fixture(scope="module")
 def pages(tmp_path_factory: pytest.TempPathFactory) -> Transcoding:
     folder = tmp_path_factory.mktemp("pages")
-    (folder / "pages.proto").write_text(BODIES, encoding="utf-8")
+    (folder / "pages.proto").write_text(BODIES)
     return Transcoding(read_protos(folder))
 
 

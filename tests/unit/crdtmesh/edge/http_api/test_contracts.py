@@ -27,7 +27,7 @@ service Files {
 @pytest.fixture(scope="module")
 def files(tmp_path_factory: pytest.TempPathFactory) -> Transcoding:
     folder = tmp_path_factory.mktemp("files")
-    (folder / "files.proto").write_text(CONTRACT, encoding="utf-8")
+    (folder / "files.proto").write_text(CONTRACT)
     return Transcoding(read_protos(folder))
 
 

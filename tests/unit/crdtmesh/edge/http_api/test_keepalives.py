@@ -52,7 +52,7 @@ class Bell:
 @pytest.fixture(scope="module")
 def transcoding(tmp_path_factory):
     folder = tmp_path_factory.mktemp("bell")
-    (folder / "bell.proto").write_text(CONTRACT, encoding="utf-8")
+    (folder / "bell.proto").write_text(CONTRACT)
     return Transcoding(read_protos(folder))
 
 

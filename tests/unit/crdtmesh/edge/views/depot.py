@@ -39,5 +39,5 @@ def contract(**queries):
 
 
 def compiled(folder, **queries):
-    (folder / "depot.proto").write_text(contract(**queries), encoding="utf-8")
+    (folder / "depot.proto").write_text(contract(**queries))
     return Transcoding(read_protos(folder))

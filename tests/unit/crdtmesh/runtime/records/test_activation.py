@@ -12,7 +12,7 @@ from tests.unit.crdtmesh.runtime.mesh import ECHO, LIST, SHOP, STOCK, STOCK_KEY,
 
 
 def test_documented_transition_table_matches_the_code() -> None:
-    text = Path(str(module.__file__)).with_name("phases.py").read_text(encoding="utf-8")
+    text = Path(str(module.__file__)).with_name("phases.py").read_text()
     rows = [
         [cell.strip() for cell in line.split("|")[1:-1]]
         for line in re.findall(r"^\|.*\|$", text.partition("An activation binds")[2], re.MULTILINE)
