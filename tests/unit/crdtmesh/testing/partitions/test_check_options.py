@@ -165,14 +165,15 @@ def no_key_is_removed(visits, calls):
 
 
 @pytest.mark.parametrize(
-    ("invariant", "actions", "pause", "left"),
-    [(every_arrival_is_listed, ["arrive"], r"0", 1), (no_key_is_removed, None, r"'\d+d'", 0)],
+    ("invariant", "actions", "pause"),
+    [(every_arrival_is_listed, ["arrive"], r"0"), (no_key_is_removed, None, r"'\d+d'")],
 )
-def test_thorough_search_finds_mistakes_that_depend_on_the_time(invariant, actions, pause, left):
+def test_thorough_search_finds_mistakes_that_depend_on_the_time(invariant, actions, pause):
     with pytest.raises(Counterexample, match=rf"replicas\.next_call_after\({pause}\)") as found:
         check_actor(system, Visits, invariant, actions=actions, thorough=True)
 
-    assert left == len(replay(found.value.story, THIS))
+    # How far the story shrinks depends on the version of Hypothesis.
+    assert found.value.story.count(".arrive()") - 1 == len(replay(found.value.story, THIS))
 
 
 def test_thorough_search_draws_several_arguments_within_the_constraints():
