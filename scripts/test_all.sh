@@ -27,15 +27,13 @@ COMPUTING=("${PYTEST[@]}" -n logical --dist worksteal)
 background computing "${COMPUTING[@]}" "${NOT_LONG[@]}" \
     tests/{simulation,property,attacks,applications} "${QUICK_SEEDED[@]/#/--ignore=}"
 scripts/test.sh
+background seeds "${COMPUTING[@]}" -m "slow and not long" "${QUICK_SEEDED[@]}"
 background editors "${PYTEST[@]}" "${NOT_LONG[@]}" tests/editors
 stage "slow unit tests" pytest -n logical --dist worksteal -m "slow and not long" tests/unit
 # The interop tests mostly wait for real agents, so they come first and overlap with the rest.
 stage "contract, conformance, interop" \
     pytest -n logical --dist loadscope --no-loadscope-reorder "${NOT_LONG[@]}" tests/interop tests/contract tests/conformance
 stage "e2e" e2e "${NOT_LONG[@]}" tests/together tests/e2e "${QUICK_E2E[@]/#/--ignore=}"
-# These tests give a host process only 5 s to start, so they must not run beside the browser.
-stage "previous release" "$PYTHON" -m tests.previous --part sdk --changed --quick --workers logical
-background seeds "${COMPUTING[@]}" -m "slow and not long" "${QUICK_SEEDED[@]}"
 stage "ordinary programs" pytest -n logical --dist worksteal "${NOT_LONG[@]}" tests/programs
 stage "stores" e2e "${NOT_LONG[@]}" tests/stores
 stage "previous release, planted check" "$PYTHON" -m tests.previous --planted

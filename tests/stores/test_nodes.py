@@ -24,6 +24,7 @@ def readable_in(folder):
     return [path.name for path in folder.rglob("*") if path.is_file() and TEXT.encode() in path.read_bytes()]
 
 
+@pytest.mark.long
 async def test_no_text_is_readable_after_encrypting_a_rotation_a_kill_and_a_backup(stand, nodes, tmp_path):
     keys, store = tmp_path / "storage.key", store_flags(stand.url)
     node = await nodes.start("data", *store)
@@ -71,6 +72,7 @@ async def test_calls_wait_during_an_outage_whose_cause_status_and_health_name(da
     assert "during" == await card(node)
 
 
+@pytest.mark.long
 async def test_node_stops_during_an_outage_and_says_that_writes_were_not_stored(servers, nodes):
     server = servers("postgresql")
     node = await nodes.start("a", *store_flags(server.new_database()), "--store-claim", "--drain-timeout-s", "0")

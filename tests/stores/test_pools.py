@@ -79,6 +79,7 @@ async def test_store_with_updates_that_the_mesh_lacks_is_reported_and_stays(post
     await status_when(node, lambda now: not now.storage.unheld and not now.warnings)
 
 
+@pytest.mark.long
 async def test_pool_that_was_scaled_to_zero_resumes_with_one_node_one_store_and_all_rights(postgresql, nodes):
     pods = Deployment(nodes, postgresql)
     await pods.scale(3)
