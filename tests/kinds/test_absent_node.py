@@ -70,7 +70,7 @@ def test_kind_that_needs_no_majority_meets_a_short_timeout_at_a_node_that_return
     simulate(scenario, release(Called, kinds), nodes=3)
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.long
 @pytest.mark.parametrize("kind", AT_MAJORITY, ids=lambda kind: kind.name)
 def test_cancelled_call_does_not_run_if_its_node_crashes_after_the_reply(kind):
     async def scenario(cluster):

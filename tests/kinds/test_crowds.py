@@ -104,6 +104,7 @@ def test_busy_actor_shares_its_commits_unless_a_client_waits():
     simulate(scenario, system, nodes=1)
 
 
+@pytest.mark.long
 def test_busy_actor_does_not_delay_the_quorum_writes_of_a_peer():
     async def longest_write_s(cluster):
         """Writes at both nodes, because either may own the actor. Returns virtual time."""

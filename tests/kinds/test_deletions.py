@@ -27,7 +27,7 @@ async def needs_majority(request):
     return False
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.long
 @pytest.mark.parametrize("earlier_calls", [0, 30], ids=["new client", "fast path"])
 def test_only_a_state_that_is_written_at_a_majority_cannot_be_deleted_offline(earlier_calls):
     async def scenario(cluster):
@@ -50,6 +50,7 @@ def test_only_a_state_that_is_written_at_a_majority_cannot_be_deleted_offline(ea
     simulate(scenario, release(Called), nodes=3)
 
 
+@pytest.mark.long
 def test_deletion_that_waits_for_a_partition_to_heal_removes_what_the_majority_wrote():
     async def scenario(cluster):
         office, till = cluster.client("n1"), cluster.client("n3")
@@ -73,6 +74,7 @@ def test_deletion_that_waits_for_a_partition_to_heal_removes_what_the_majority_w
     simulate(scenario, release(triggered(), [SINGLE_WRITER]), nodes=3)
 
 
+@pytest.mark.long
 def test_busy_client_deletes_entries_that_its_node_lacks():
     async def scenario(cluster):
         office, till = cluster.client("n1"), cluster.client("n3")
@@ -92,7 +94,7 @@ def test_busy_client_deletes_entries_that_its_node_lacks():
     simulate(scenario, release(Called, [SINGLE_WRITER]), nodes=3)
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.long
 @pytest.mark.parametrize("nodes", [1, 3])
 def test_deletion_in_a_system_without_entries_finds_nothing(nodes):
     async def scenario(cluster):
@@ -123,6 +125,7 @@ def test_many_names_share_their_commits_and_a_repeated_name_is_found_once():
     simulate(scenario, release(Called, [SINGLE_WRITER]), nodes=1)
 
 
+@pytest.mark.long
 def test_namesake_stays_deleted_if_it_is_deleted_just_after_both_were_created():
     deleted, other = pair = [Instance("stateless", "call", "client.delete", is_twin) for is_twin in (False, True)]
 

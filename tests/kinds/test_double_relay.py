@@ -114,7 +114,7 @@ def booked_after_two_relays(way, monkeypatch, meanwhile=None, afterwards=None):
     return simulate(ordering(), scenario, count=3)
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.long
 @pytest.mark.parametrize("way", WAYS)
 def test_call_that_is_relayed_on_both_sides_is_applied_once(way, monkeypatch):
     assert sorted([way, "later"]) == booked_after_two_relays(way, monkeypatch)

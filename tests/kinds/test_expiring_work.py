@@ -12,6 +12,7 @@ from tests.kinds.farm import DAILY, RAN, SYSTEM, farm, on_farm, ran_at, stop_hos
 pytestmark = pytest.mark.slow
 
 
+@pytest.mark.long
 @on_farm()
 async def test_expired_call_is_a_dead_letter_that_only_a_forced_retry_runs(cluster):
     stop_hosts(cluster)
@@ -33,6 +34,7 @@ async def test_expired_call_is_a_dead_letter_that_only_a_forced_retry_runs(clust
     assert ["counts from its due time", "stale"] == ran_at()
 
 
+@pytest.mark.long
 @on_farm(DAILY | {"expires": "2m"})
 async def test_occurrence_expires_while_there_is_no_majority(cluster):
     cluster.stop("n2")

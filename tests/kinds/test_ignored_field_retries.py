@@ -192,6 +192,7 @@ def test_pipe_without_the_field_fails_if_its_target_may_have_got_another_result(
     simulate(release(is_new=True, fails=True), scenario)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("is_undone", [False, True])
 def test_pipe_with_the_field_fails_if_its_target_may_have_got_a_result_without_it(is_undone):
     ways = ["clerk", "single", "crdt"]

@@ -158,6 +158,7 @@ class Stuck(Called):
         raise ValueError("no price")
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.slow
 @pytest.mark.parametrize("suffix", ["", "-renamed"])
 def test_rebuild_finds_the_failing_event_of_each_kind_among_other_work(suffix, monkeypatch):
@@ -333,7 +334,7 @@ def test_spawn_of_an_expired_instance_lasts_after_a_release_has_removed_the_ttl(
     simulate(scenario, system_of([instance]), nodes=3)
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.parametrize("deleter", ["n1", "n2"])
 @pytest.mark.parametrize("calls", [1, 2], ids=["running", "running and queued"])
@@ -370,6 +371,7 @@ class Poller(Called):
         self.add(ctx)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_write_of_a_running_timer_does_not_create_a_deleted_instance_again():
     kinds = [Kind(family, is_instance=True) for family in ("single-writer", "CRDT")]

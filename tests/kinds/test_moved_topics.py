@@ -32,7 +32,7 @@ def books(methods, heard, *, is_template=False, fails=()):
     return system
 
 
-@pytest.mark.sampled(2)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("is_template", [False, True])
 @pytest.mark.parametrize("sales_method", ["note", "sell"])
 def test_backlog_follows_its_topic(sales_method, is_template):

@@ -32,7 +32,7 @@ async def submit(cluster, node, name):
     return await cluster.client(node).submit("shop", "clerk", "count", name)
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.long
 @pytest.mark.parametrize("disk", ["empty", "restored"])
 @pytest.mark.parametrize("owner", ["n3", "n4"], ids=["voter", "non-voter"])
 def test_finished_job_keeps_its_result(owner, disk):

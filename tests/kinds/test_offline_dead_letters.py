@@ -59,7 +59,7 @@ def till(request):
     return Till(request.param)
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.long
 def test_dead_letter_of_shared_work_waits_for_a_majority_and_blocks_nothing(till):
     async def scenario(cluster):
         await till.send("bad")
@@ -77,7 +77,7 @@ def test_dead_letter_of_shared_work_waits_for_a_majority_and_blocks_nothing(till
     till.simulate(scenario)
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.long
 def test_work_that_was_accepted_offline_becomes_a_dead_letter_offline_after_a_restart(till):
     async def scenario(cluster):
         await till.send("bad, shared")

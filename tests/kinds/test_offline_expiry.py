@@ -47,6 +47,7 @@ def test_expired_counter_starts_again_and_its_node_logs_that_if_a_voter_may_have
     assert is_partitioned == is_logged(test)
 
 
+@pytest.mark.long
 def test_node_does_not_log_an_expired_register_that_is_set_again():
     async def test(cluster):
         client = cluster.client("n1")

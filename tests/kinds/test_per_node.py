@@ -132,6 +132,7 @@ async def cut_power(cluster, duration, *, unset):
         cluster.restart(node)
 
 
+@pytest.mark.long
 @on_farm(per_node=True)
 async def test_voters_without_a_set_clock_do_not_extend_expiry(cluster):
     client = cluster.client("n1")
@@ -143,6 +144,7 @@ async def test_voters_without_a_set_clock_do_not_extend_expiry(cluster):
     assert [("n1", "in time"), ("n2", "in time")] == sorted(RAN)
 
 
+@pytest.mark.long
 @on_farm(per_node=True)
 async def test_new_work_does_not_expire_while_most_voters_lack_a_set_clock(cluster):
     await cut_power(cluster, "8h", unset=["n2", "n3"])
@@ -180,6 +182,7 @@ async def test_simulation_does_not_skip_the_first_turn_of_a_state_that_is_offlin
     assert ["cron"] == ran_at("n3")
 
 
+@pytest.mark.long
 @on_farm(per_node=True)
 async def test_own_work_does_not_wait_for_the_lease(cluster):
     await cluster.client("n3").send(SYSTEM, "gateway", "open", "close", node="n3", delay=65)
@@ -189,6 +192,7 @@ async def test_own_work_does_not_wait_for_the_lease(cluster):
     assert RAN == [("n3", "close")]
 
 
+@pytest.mark.long
 @on_farm(per_node=True)
 async def test_removed_node_runs_its_work_once(cluster):
     client = cluster.client("n1")
@@ -203,6 +207,7 @@ async def test_removed_node_runs_its_work_once(cluster):
     assert (await cluster.dead_letters(), RAN) == ([], [("n3", "close")])
 
 
+@pytest.mark.long
 @on_farm(per_node=True)
 async def test_call_expires_behind_slow_turns(cluster):
     client = cluster.client("n3")
@@ -214,6 +219,7 @@ async def test_call_expires_behind_slow_turns(cluster):
     assert len(await cluster.dead_letters()) == 1
 
 
+@pytest.mark.long
 @on_farm(per_node=True)
 async def test_interrupted_call_may_have_run(cluster):
     await cluster.client("n3").send(SYSTEM, "gateway", "rinse", node="n3", expires="5m")
@@ -226,6 +232,7 @@ async def test_interrupted_call_may_have_run(cluster):
     assert "may have run" in letter.reason
 
 
+@pytest.mark.long
 @on_farm(per_node=True, count=2)
 async def test_slow_clock_of_one_of_two_nodes_does_not_extend_expiry(cluster):
     cluster.partition("n2")
@@ -252,6 +259,7 @@ async def test_fast_clock_of_the_sender_does_not_extend_expiry(cluster):
     assert len(await cluster.dead_letters()) == 1
 
 
+@pytest.mark.long
 @on_farm(per_node=True)
 async def test_effect_without_a_node_stays_on_a_per_node_actors_own(cluster):
     client = cluster.client("n1")
@@ -275,6 +283,7 @@ async def test_each_node_gets_a_durable_message_and_a_call_to_all(cluster):
     assert [["all", "order"]] * 3 == [ran_at(node) for node in cluster.names]
 
 
+@pytest.mark.long
 @on_farm(per_node=True)
 async def test_requests_that_no_node_could_serve_are_refused(cluster):
     client = cluster.client("n1")
@@ -347,6 +356,7 @@ class Meter:
         ctx.state["samples"] = ctx.state.get("samples", 0) + 1
 
 
+@pytest.mark.long
 @simulated(meters, seeds=1)
 async def test_each_node_writes_its_own_state_offline_and_replicates_it_later(cluster):
     await cluster.advance(10)
@@ -369,6 +379,7 @@ def two_meters(first, **options):
     return system
 
 
+@pytest.mark.long
 @simulated(two_meters("meter"), seeds=1)
 async def test_two_per_node_actors_keep_their_own_states_and_work_through_a_rename(cluster):
     client = cluster.client("n1")

@@ -181,6 +181,7 @@ def test_retry_waits_for_a_call_in_another_form_that_is_still_running():
     assert 1 == simulate(system, scenario)
 
 
+@pytest.mark.long
 def test_retry_after_a_deletion_does_not_reach_a_new_instance():
     system, _ = shop()
 

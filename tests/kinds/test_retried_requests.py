@@ -260,7 +260,7 @@ class Parcel(BaseModel):
     tags: set[str]
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.long
 @pytest.mark.parametrize(("forms", "unnamed_count"), [((3.0, 3), 1), ((Parcel(tags={"a"}), {"tags": ["a"]}), 2)])
 def test_named_call_is_applied_once_in_any_form(forms, unnamed_count):
     """The second form is what a TypeScript host would send. Without a name, an object is not the same as a dict."""

@@ -68,7 +68,7 @@ async def miss(cluster, change, system_name="shop"):
     await cluster.wait(1)
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.long
 @pytest.mark.parametrize("system_name", ["shop", "_mesh"])
 def test_returning_till_builds_on_the_states_that_it_has_missed(system_name):
     async def scenario(cluster):
@@ -84,6 +84,7 @@ def test_returning_till_builds_on_the_states_that_it_has_missed(system_name):
     assert [["milk", "jam", "tea"]] * len(NAMES) == play(scenario)
 
 
+@pytest.mark.long
 def test_acknowledged_deletion_at_a_returning_till_leaves_nothing():
     async def scenario(cluster):
         def tag(text):
@@ -101,6 +102,7 @@ def test_acknowledged_deletion_at_a_returning_till_leaves_nothing():
     assert [] == play(scenario)
 
 
+@pytest.mark.long
 def test_subscribers_that_a_till_spawns_during_an_upload_get_the_next_message():
     async def scenario(cluster):
         await cluster.wait(15)
@@ -128,7 +130,7 @@ async def drop(client):
     assert len(NAMES) == sum([len(page.calls) async for page in work_pages(client, request, drops=True)])
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.long
 @pytest.mark.parametrize("remove", [cancel, replace, drop])
 def test_call_that_a_till_removes_during_an_upload_does_not_run(remove):
     async def scenario(cluster):
@@ -182,6 +184,7 @@ def test_node_stays_behind_over_a_short_drop_of_its_line_but_not_over_a_long_one
     assert ("behind", "offline") == play(scenario)
 
 
+@pytest.mark.long
 def test_heard_peer_that_confirms_nothing_fails_a_subscription_for_at_most_a_minute():
     async def scenario(cluster):
         await cluster.wait(15)

@@ -212,7 +212,7 @@ def test_operation_id_is_used_again_while_a_member_is_away():
     assert ["fee"] * 2 + ["report"] * 4 == sorted(sent)
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.long
 @pytest.mark.parametrize("call_id", ["", "poll"])
 def test_chain_of_calls_outlives_a_partition(call_id):
     # Would be broken by discarding a copy that has replaced the other side's next step.
@@ -319,6 +319,7 @@ def test_derived_job_id_is_used_again_after_its_result_has_expired(is_by_client)
     assert ["receipt", "receipt"] == sent
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("source", ["state", "reply"])
 def test_derived_job_id_is_used_again_by_its_own_chain_from_a_state_or_reply(source):
     system, sent = shop()
@@ -357,6 +358,7 @@ def test_derived_job_id_is_used_again_by_its_own_chain_from_a_state_or_reply(sou
     assert ["report", "second report"] == sent
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("delay", [None, pytest.param(40, marks=pytest.mark.long)])
 def test_job_that_reuses_a_derived_id_survives_the_return_of_an_unfinished_copy(delay):
     """Without a delay, the two jobs have the same call entry."""

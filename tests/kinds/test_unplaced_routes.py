@@ -37,6 +37,7 @@ async def receive(cluster, node):
         return await cluster.client(node).invoke("shop", "desk", "receive", operation_id="delivery-7")
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("state", [dict, ORSet])
 def test_pipe_that_found_no_host_is_retried_at_another_node(state):
     async def scenario(cluster):
@@ -49,6 +50,7 @@ def test_pipe_that_found_no_host_is_retried_at_another_node(state):
     assert (None, [5, 5, 5], 5) == simulate(depot(state), scenario, count=3)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("is_cut", [False, True])
 def test_undelivered_pipe_is_retried_at_all_nodes_at_once(is_cut):
     # Would be broken by letting every node place a route whose record says that no node has got it.

@@ -138,6 +138,7 @@ def test_node_stays_a_member_if_its_peers_are_lost_during_the_drain():
     simulate(scenario, system)
 
 
+@pytest.mark.long
 def test_node_with_ephemeral_storage_waits_for_a_peer_that_was_lost_during_the_drain(warned):
     async def scenario(cluster):
         with mock.patch.object(cluster.latest["n3"], "_would_lose_store", return_value=True):
@@ -167,6 +168,7 @@ def test_node_answers_for_the_writes_of_a_node_that_has_left():
     simulate(scenario, system)
 
 
+@pytest.mark.long
 def test_isolated_nodes_that_leave_at_once_do_not_rely_on_each_other():
     async def scenario(cluster):
         for name in "n2", "n3":
@@ -180,6 +182,7 @@ def test_isolated_nodes_that_leave_at_once_do_not_rely_on_each_other():
     simulate(scenario, system)
 
 
+@pytest.mark.long
 def test_stored_confirmation_does_not_count_once_the_peer_has_returned_with_an_empty_disk():
     async def scenario(cluster):
         await restart(cluster, "n2", votes=False)
@@ -250,7 +253,7 @@ def test_all_nodes_leave_in_turn_right_after_a_write(warned):
     simulate(scenario, system)
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.long
 @pytest.mark.parametrize("crashes", [False, True])
 def test_absent_member_is_listed_with_its_last_contact_after_a_restart(crashes, warned):
     async def scenario(cluster):

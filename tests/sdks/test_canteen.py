@@ -47,6 +47,7 @@ async def sell_once_listed(node, dish, key):
     return await eventually(attempt)
 
 
+@pytest.mark.long
 async def test_canteen_counts_each_sale_once_through_a_partition_and_a_crash(cluster):
     north, south, west = nodes = list(cluster.nodes.values())
     assert await eventually(lambda: linked(nodes))

@@ -38,6 +38,7 @@ def commands(tmp_path):
     }
 
 
+@pytest.mark.long
 async def test_alternating_hosts_store_the_same_rows_and_book_each_job_once(commands, nodes):
     node = await nodes.start("north")
     rows = []

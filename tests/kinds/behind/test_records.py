@@ -88,6 +88,7 @@ def test_bill_of_a_few_rows_does_not_wait_for_a_slow_catch_up():
     simulate(story, other)
 
 
+@pytest.mark.long
 def test_follower_keeps_the_order_of_a_node_that_sends_its_backlog_slowly():
     async def story(cluster):
         dice, (followed, task) = random.Random(1), following(sales(cluster, "n1"))
@@ -108,6 +109,7 @@ def test_follower_keeps_the_order_of_a_node_that_sends_its_backlog_slowly():
     simulate(story, other)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("level", ["majority", "all"])
 def test_deletion_at_a_level_finds_an_entry_that_two_returning_nodes_lack(level):
     async def story(cluster):

@@ -138,6 +138,7 @@ def test_status_warns_when_patience_ends():
     simulate(scenario, system, nodes=2)
 
 
+@pytest.mark.long
 def test_calls_at_a_healthy_node_succeed_while_a_peer_catches_up():
     async def scenario(cluster):
         await stop_with_backlog(cluster, "n3", megabytes=8)
@@ -226,6 +227,7 @@ def test_node_that_leaves_while_it_is_behind_loses_no_write_of_either_side():
     simulate(scenario, system)
 
 
+@pytest.mark.long
 def test_new_outbox_calls_start_after_the_offline_backlog():
     async def scenario(cluster):
         client = cluster.client("n1")
@@ -334,6 +336,7 @@ def test_message_after_a_full_disk_reaches_the_subscribers_that_its_node_has_mis
     simulate(scenario, system)
 
 
+@pytest.mark.long
 def test_effect_and_schedule_reach_a_new_instance_by_its_bare_name():
     async def scenario(cluster):
         await stop_with_backlog(cluster, "n3", megabytes=1)

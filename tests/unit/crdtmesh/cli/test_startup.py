@@ -39,6 +39,7 @@ def test_the_package_imports_nothing_but_its_version() -> None:
     assert ["__future__", "crdtmesh", "crdtmesh.version"] == ran.stdout.split()
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_node_does_not_read_what_clients_trust_while_it_is_loaded(tmp_path: Path) -> None:
     trusted = tmp_path / "trusted.pem"

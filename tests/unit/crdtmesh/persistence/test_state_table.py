@@ -65,6 +65,7 @@ def test_migration_keeps_the_rows_and_the_format_and_does_not_double_the_file(ol
     assert old.stat().st_size < 1.5 * size_bytes
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.slow
 @pytest.mark.parametrize("is_foreseen", [True, False])
 def test_store_without_room_opens_on_the_old_table(old: Path, monkeypatch, is_foreseen: bool) -> None:

@@ -47,7 +47,7 @@ KEYSTROKES = typed(99)
 ELEMENTS = tuple(add(f"element {number}") for number in range(300))
 
 
-@pytest.mark.sampled(4)
+@pytest.mark.sampled(3)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "update",

@@ -73,6 +73,7 @@ Client(sys.argv[1]).spawn("shops", "joe", parent="cart")
     assert ["mary"] * 3 + ["joe"] == [request.actors[0].name for request in node.unary]
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.slow
 @pytest.mark.parametrize("fork", ["os.fork()", "ctypes.PyDLL(None).fork()"], ids=["in Python", "in C, as uWSGI"])
 async def test_process_forked_too_late_gets_an_error_at_once(node: Node, fork: str) -> None:
@@ -182,7 +183,7 @@ globals()[sys.argv[2]]()
 """
 
 
-@pytest.mark.sampled(2)
+@pytest.mark.sampled(1)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("case", "expected"),

@@ -36,6 +36,7 @@ def stock_at(cluster, node):
     return cluster.client(node).counter("shop", "stock", kind="BoundedCounter")
 
 
+@pytest.mark.long
 def test_policy_that_names_the_error_sells_once_when_the_stock_is_back():
     sales = []
 

@@ -86,6 +86,7 @@ async def listed(client):
     return [f"{each.parent}/{each.name}" for each in await client.instances("shop")]
 
 
+@pytest.mark.sampled(4)
 @pytest.mark.parametrize("ending", ["deletion", "expiry"])
 @pytest.mark.parametrize("how", ["by_effect", "by_nested_call", "by_forward"])
 async def test_retry_by_name_reaches_the_ended_instance_even_after_a_namesake_is_created(how, ending):

@@ -120,7 +120,7 @@ async def test_each_attempt_after_an_exception_repeats_calls_only_if_declared(ki
         assert (6 if repeat_calls else 1) == shop.taken["seat"]
 
 
-@pytest.mark.sampled(2)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("state", [dict, LWWMap])
 @pytest.mark.parametrize("actor", ["orders", "front"])
 async def test_finished_jobs_do_not_displace_the_id_of_an_open_job(state, actor, small_limits):
@@ -167,7 +167,7 @@ async def test_routed_job_may_call_its_own_actor():
     assert 1 == shop.taken["milk"]
 
 
-@pytest.mark.sampled(3)
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize(("kind", "actor"), ORIGINS)
 async def test_nested_call_of_a_dead_letter_whose_hold_was_displaced_runs_only_if_forced(kind, actor, small_limits):
     shop = Shop()
@@ -271,6 +271,7 @@ def shipping(taken, outages, *, is_durable):
     return system
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("is_durable", [False, True])
 async def test_event_that_is_stuck_beyond_the_window_writes_once(is_durable):
     taken, outages = Counter(), ["mail"]

@@ -64,6 +64,7 @@ def test_guard_keeps_a_deleted_instance_gone(late, is_guarded):
     scenario()
 
 
+@pytest.mark.long
 def test_timeout_names_the_missing_link_and_a_node_that_all_reach_serves_the_actor():
     @simulated(shop(), seeds=[1])
     async def scenario(cluster):

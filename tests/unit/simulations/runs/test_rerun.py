@@ -21,6 +21,7 @@ def test_replay_command_names_what_differs_from_the_default() -> None:
     assert command == replay_command(9, RunOptions(seconds=5, nodes=4))
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_trace_holds_what_happened_and_that_nobody_was_disturbed(tmp_path: Path) -> None:
     result = execute(PLAN)

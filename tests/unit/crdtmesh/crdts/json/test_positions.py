@@ -27,6 +27,7 @@ def inserted(count: int, index: Callable[[int], int], tags: Sequence[bytes] = (A
     return positions
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.slow
 @pytest.mark.parametrize("forwards", [True, False])
 def test_hundred_thousand_inserts_at_one_end_take_few_bytes(forwards: bool) -> None:

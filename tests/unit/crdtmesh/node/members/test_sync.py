@@ -33,7 +33,7 @@ async def test_only_member_is_complete_at_once(cluster):
     await cluster.client().sync(timeout=1)
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.long
 @pytest.mark.parametrize("away", ["n2", "n5"])
 @simulated(count=5, seeds=1, voters_max=3)
 async def test_sync_names_an_absent_member_and_has_its_writes_when_it_returns(cluster, away):
@@ -101,7 +101,7 @@ async def test_removal_of_the_missing_member_ends_the_wait(cluster):
     await waiting
 
 
-@pytest.mark.sampled(2)
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("token", ["-", "0-0", "x-1", "é-²", "a-" + "9" * 5000])
 @simulated(count=3, seeds=1)
 async def test_foreign_token_begins_a_new_sync(cluster, token):

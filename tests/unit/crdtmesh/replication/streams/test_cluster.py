@@ -137,6 +137,7 @@ async def test_removed_end_and_removed_run_are_reported(cluster):
     assert (await follow(at(cluster, "n1"), cursor))[2] == (await follow(at(cluster, "n1")))[2] == 0
 
 
+@pytest.mark.long
 @simulated(idle, seeds=1)
 async def test_short_retention_of_one_writer_spares_the_others(cluster):
     await append(at(cluster, "n1", retention="30d"), range(10))

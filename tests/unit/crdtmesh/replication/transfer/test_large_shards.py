@@ -29,6 +29,7 @@ def transferred(keys):
     return mesh
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.slow
 @pytest.mark.parametrize(("owner", "step"), [(Transfer, "_take_over"), (OutgoingTransfer, "want")])
 def test_step_that_covers_the_whole_shard_calls_no_function_for_each_entry(owner, step, monkeypatch):

@@ -44,7 +44,7 @@ def random_operation(type_name: str, keys: list[str], rng: random.Random) -> Ope
     return Operation("delete", ((key,),)) if type_name == "JsonDocument" else Operation("remove", (key,))
 
 
-@pytest.mark.sampled(4)
+@pytest.mark.sampled(2)
 @pytest.mark.slow
 @pytest.mark.parametrize("is_large", [False, True])
 @pytest.mark.parametrize("type_name", sorted(DIVISIBLE))

@@ -126,7 +126,7 @@ def test_virtual_machine_that_resumes_offline_leaves_overdue_shared_tasks(kind, 
     assert runs == len(cluster.turns["a"])
 
 
-@pytest.mark.sampled(2)
+@pytest.mark.sampled(1)
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", ["call", "job"])
 @pytest.mark.parametrize("is_offline", [False, True])

@@ -35,6 +35,7 @@ def test_only_the_task_that_crashes_its_host_becomes_a_dead_letter(poison, job_p
     assert job_phase == cluster.job("a").phase
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.slow
 @pytest.mark.stand_in
 @pytest.mark.parametrize("worker", ["a", "b"])

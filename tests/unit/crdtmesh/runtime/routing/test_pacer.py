@@ -96,7 +96,7 @@ def loads_in_flight(source, count):
     return node.runtime.reports.active - len(host.take())
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.long
 @pytest.mark.parametrize("source", ["message", "timer", "delayed call", "durable message"])
 def test_loads_in_flight_do_not_depend_on_the_number_of_instances(source):
     assert [LOADS_MAX] * 2 == [loads_in_flight(source, count) for count in (200, 2_000)]
@@ -241,6 +241,7 @@ def test_messages_that_waited_for_a_host_are_paced_when_it_returns():
     assert set(instances) == set(handled(host, node))
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("limit", ["calls_max", "peer_calls_max"])
 def test_message_reaches_more_subscribers_than_calls_may_be_in_flight(limit):
     a, b, host = pair(**{limit: 40})
@@ -254,7 +255,7 @@ def test_message_reaches_more_subscribers_than_calls_may_be_in_flight(limit):
 # --- order
 
 
-@pytest.mark.sampled(3)
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("waits_at", ["sender", "owner"])
 @pytest.mark.parametrize("follower", ["call", "call by name", "message", "durable message", "delayed call"])
 def test_nothing_passes_a_waiting_message(follower, waits_at):

@@ -48,6 +48,7 @@ async def test_visit_rechecks_no_instance_at_any_node(cluster):
     assert 0 == activation_scan.call_count
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @simulated(system, seeds=1)
 async def test_many_readers_share_announcements_when_they_come_and_go(cluster):

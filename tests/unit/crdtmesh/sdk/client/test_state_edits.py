@@ -173,7 +173,7 @@ for state_name, state_class in STATES.items():
     tagged.actor(state_name, unnamed=True, state=state_class)(Tagged)
 
 
-@pytest.mark.sampled(5)
+@pytest.mark.sampled(3)
 @pytest.mark.parametrize("command", [swaps.swap, swaps.compare_and_set], ids=lambda each: each.name)
 @pytest.mark.parametrize("parent", STATES)
 @simulated(tagged, seeds=[1], count=1)

@@ -60,6 +60,7 @@ def slow_rows(monkeypatch):
     monkeypatch.setattr(ManyUpdates, "_apply", slowly)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.usefixtures("slow_rows")
 @pytest.mark.parametrize(("timeout_s", "is_complete"), [(4, False), (60, True)])
 @simulated(seeds=1, count=1)
@@ -73,6 +74,7 @@ async def test_burst_of_bulk_insertions_has_no_unknown_outcomes(cluster, timeout
     assert 20 * results.count(20) == len([row async for row in trees.where()]) > 0
 
 
+@pytest.mark.long
 @simulated(seeds=1)
 async def test_write_at_a_majority_sees_the_rows_that_its_node_has_missed(cluster):
     trees = await behind(cluster, lambda trees: trees.insert(TREE))

@@ -179,6 +179,7 @@ async def test_terminating_a_fork_ends_the_fork_and_not_the_host(host):
     assert False is await host.ping()
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.slow
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL])
 async def test_children_end_with_their_host(host, number):
@@ -221,6 +222,7 @@ async def test_signalled_host_serves_calls_until_its_job_is_answered_and_leaves_
     assert (await host.stream.next()).leaving
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.slow
 @pytest.mark.parametrize(("drain", "signals"), [("0.2", 1), ("60", 2)])
 async def test_job_that_ignores_the_shutdown_is_returned_after_the_timeout_or_a_second_signal(host, drain, signals):

@@ -111,6 +111,7 @@ async def test_handler_may_use_all_of_asyncio(node: Node, tmp_path: Path) -> Non
     assert "exited with 0" in str(answer)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.slow
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
 async def test_signal_lets_running_turns_finish_and_ends_with_0(

@@ -104,7 +104,7 @@ def reading(state: Any) -> Any:
     return keys(state) if isinstance(state, ORSet) else canonical(state.value)
 
 
-@pytest.mark.sampled(4)
+@pytest.mark.sampled(3)
 @pytest.mark.slow
 @pytest.mark.parametrize("name", sorted(LIVE_TYPES))
 @few
@@ -123,7 +123,7 @@ def test_roll_back_restores_what_commit_left(name: str, data: st.DataObject) -> 
     assert [] == state.pending
 
 
-@pytest.mark.sampled(8)
+@pytest.mark.sampled(6)
 @pytest.mark.slow
 @pytest.mark.parametrize("name", sorted(LIVE_TYPES))
 @few

@@ -105,7 +105,7 @@ def test_overdue_work_waits_for_the_first_recover(rehearsed) -> None:
     rehearsed(club.first, OTHER, now=WRITTEN + timedelta(days=3))(overdue_work)()
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.long
 @pytest.mark.parametrize("show_values", [False, True])
 def test_broken_release_fails_with_its_traceback_and_shows_values_only_on_request(rehearsed, show_values) -> None:
     with pytest.raises(Counterexample, match=r"(?s)in renew.*KeyError: 'founder'") as found:
@@ -116,6 +116,7 @@ def test_broken_release_fails_with_its_traceback_and_shows_values_only_on_reques
     assert show_values != ("Bank.charge(<str>, cents=<int>, key=<str>) -> <str>" in found.value.story)
 
 
+@pytest.mark.long
 def test_dead_letter_is_retried_after_a_rolling_release(rehearsed) -> None:
     @rehearsed(club.first, OTHER)
     async def test(cluster) -> None:

@@ -50,7 +50,7 @@ def test_entry_outlives_one_fast_clock(story):
     run()
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.long
 @pytest.mark.parametrize("is_isolated", [False, True])
 def test_ttl_of_a_write_at_a_slow_clock_counts_from_the_time_of_the_voters(is_isolated):
     @simulated(NO_ACTORS, seeds=1)

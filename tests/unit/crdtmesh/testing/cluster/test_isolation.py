@@ -61,6 +61,7 @@ def test_handler_sees_virtual_clocks_through_every_kind_of_reference() -> None:
     passes(test, running(clocks))
 
 
+@pytest.mark.long
 def test_entropy_follows_the_seed() -> None:
     def draw(ctx) -> list[object]:
         return [random.random(), random.Random().random(), uuid.uuid4().hex, secrets.token_hex(4), os.urandom(4).hex()]
@@ -225,6 +226,7 @@ def test_real_connection_fails_the_run_and_is_not_made(connect) -> None:
             server.accept()
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("handler", "call", "message"),
     [
@@ -360,6 +362,7 @@ def test_memory_does_not_grow_with_the_number_of_seeds() -> None:
         assert len(gc.get_objects()) < objects + 1000  # a cluster has about 17,000
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("ending", ["passed", "failed", "ctrl-c", "ctrl-c in a thread"])
 def test_run_leaves_nothing_behind(ending: str) -> None:
     late = types.ModuleType("late")

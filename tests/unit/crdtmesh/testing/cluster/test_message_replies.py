@@ -67,7 +67,7 @@ def check_reply_after_crash(state: type, receipt: str, outage: str) -> None:
     run()
 
 
-@pytest.mark.sampled(2)
+@pytest.mark.sampled(1)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("state", "size_bytes", "outage"),

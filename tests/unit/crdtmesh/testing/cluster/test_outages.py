@@ -21,7 +21,7 @@ def time_s(run: Run, text: str) -> float:
     return next(line.at_ns for line in run.story.lines if text in line.text) / 1e9
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.long
 @pytest.mark.parametrize(("count", "block_s", "outage_s"), [(2, 3_600, 3_600), (3, 50_000, 43_200)])
 def test_outage_outlasts_a_refusal_and_ends_by_itself_or_with_its_block(count, block_s, outage_s) -> None:
     def refuse(ctx) -> None:
@@ -38,6 +38,7 @@ def test_outage_outlasts_a_refusal_and_ends_by_itself_or_with_its_block(count, b
     assert pytest.approx(outage_s, abs=1) == time_s(run, "heals")
 
 
+@pytest.mark.long
 def test_outage_ends_25_seconds_after_a_failed_call() -> None:
     async def test(cluster) -> None:
         async with cluster.faults():
@@ -63,6 +64,7 @@ def test_outage_ends_for_a_test_that_polls_for_the_other_side(monkeypatch) -> No
     assert pytest.approx(40) == time_s(passes(test, **FIRST_FAULT), "heals")
 
 
+@pytest.mark.long
 def test_every_fourth_thorough_seed_begins_with_another_wrong_clock() -> None:
     async def test(cluster) -> None:
         async with cluster.faults():
@@ -74,6 +76,7 @@ def test_every_fourth_thorough_seed_begins_with_another_wrong_clock() -> None:
     assert {f"the clock of n{number} is 300 s {way}" for number in "123" for way in ("ahead", "behind")} == lines
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(("is_thorough", "nodes"), [(False, "n1 n1 n1 n1"), (True, "n1 n2 n3 n1")])
 def test_default_clients_are_spread_only_if_thorough(is_thorough: bool, nodes: str) -> None:
     async def test(cluster) -> None:

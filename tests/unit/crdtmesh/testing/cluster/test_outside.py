@@ -17,6 +17,7 @@ class Provider:
 async def charge(order: str) -> int: ...
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize(
     "make",
     [

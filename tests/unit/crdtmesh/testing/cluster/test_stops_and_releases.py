@@ -24,6 +24,7 @@ async def count_by_client(ctx):
     await ctx.client.counter("shop", "sales").increment(1)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("step", "end", "items"),
     [(book, "done", ["tea"]), (book_through_clerk, "done", ["tea"]), (count_by_client, "draining", None)],

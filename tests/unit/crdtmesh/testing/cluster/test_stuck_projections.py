@@ -25,6 +25,7 @@ class Popular:
         raise ValueError(f"no price for {item}")
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("wait", [lambda cluster: cluster.advance("3d"), lambda cluster: cluster.dead_letters()])
 def test_run_that_cannot_end_names_the_projection_and_escapes_its_message(monkeypatch, wait):
     monkeypatch.setattr(skipping, "BUSY_S_MAX", 40)

@@ -127,7 +127,7 @@ def all_calls_count(state, calls):
     assert len(calls) == state.value
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.parametrize("name", MISTAKES)
 def test_mistake_is_found_with_default_settings_and_its_story_replays(name):

@@ -164,6 +164,7 @@ def no_key_is_removed(visits, calls):
     return all(call.result in visits for call in calls if call.action == "arrive")
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize(
     ("invariant", "actions", "pause"),
     [(every_arrival_is_listed, ["arrive"], r"0"), (no_key_is_removed, None, r"'\d+d'")],

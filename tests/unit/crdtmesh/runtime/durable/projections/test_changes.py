@@ -221,6 +221,7 @@ def test_events_that_expire_before_they_are_applied_are_a_gap():
     assert [f"missed 2 events between 2 and 3 of {ANN}: the source's history expired"] == gaps(shop)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_gaps_beyond_the_limit_are_added_up():
     shop = shop_with("count")

@@ -65,6 +65,7 @@ async def test_lag_is_a_lower_bound_until_the_node_has_counted_all_changed_sourc
     assert (3 * sources, False) == lag_of(shop)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_lag_never_exceeds_the_real_number_while_offsets_move_out_of_the_state():
     shop, sources = shop_without_its_projection(sales()), 3 * INSIDE_MAX

@@ -124,6 +124,7 @@ def test_declared_schedule_ends_after_a_day_without_a_host() -> None:
     assert 0 == ticks(host)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_schedules_that_are_due_together_share_writes() -> None:
     node = agreeing()

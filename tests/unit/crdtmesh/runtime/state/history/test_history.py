@@ -66,6 +66,7 @@ def test_a_call_that_changes_nothing_is_no_event() -> None:
     assert [(1, "")] == names(node)
 
 
+@pytest.mark.sampled(4)
 @pytest.mark.slow
 @pytest.mark.parametrize("count", [PART - 1, PART, PART + 1, 3 * PART + 5, BLOCK, BLOCK + 1, 2 * BLOCK + 3 * PART])
 def test_events_are_read_from_blocks_parts_and_the_tail(count: int) -> None:

@@ -105,7 +105,7 @@ def check_cell(origin, first, does, target, reason, delay, *, busy_count=2 * SMA
     assert int(does != "nested") == mesh.ran[PRINTER]
 
 
-@pytest.mark.sampled(5)
+@pytest.mark.sampled(3)
 @pytest.mark.slow
 @pytest.mark.parametrize("cell", covering_pairs(CELLS), ids="-".join)
 def test_each_state_changes_once_for_every_pair_of_circumstances(cell, small_window):

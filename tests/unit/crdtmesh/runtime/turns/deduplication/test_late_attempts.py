@@ -154,7 +154,7 @@ def test_call_of_unfinished_work_runs_at_a_busy_actor(kind, ledger):
     assert [] == office.errors
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.long
 @pytest.mark.parametrize("ledger", LEDGERS)
 def test_job_that_was_submitted_in_a_partition_makes_its_call_as_the_partition_heals(ledger):
     office = Office("nested", ledger, attempts=1)

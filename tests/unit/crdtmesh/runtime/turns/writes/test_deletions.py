@@ -240,7 +240,7 @@ def delete_without_a(**changes):
     return cluster
 
 
-@pytest.mark.sampled(4)
+@pytest.mark.sampled(2)
 @pytest.mark.slow
 @pytest.mark.parametrize("changes", [{}, {"timers": (("echo", 3_600_000),)}, {"ttl_ms": 3_600_000}], ids=str)
 @pytest.mark.parametrize("absent_s", [0, 90])
