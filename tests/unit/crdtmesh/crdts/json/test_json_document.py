@@ -294,11 +294,74 @@ def test_delete_and_new_list_under_one_key_do_not_bring_old_elements_back() -> N
     assert {"new", "meanwhile"} == set(meet(a, b)["l"])
 
 
-def test_list_that_two_replicas_replace_has_the_elements_of_both() -> None:
+def test_new_elements_of_two_replacements_of_a_list_do_not_interleave() -> None:
     a, b = replicas(2, {"l": ["x"]})
     a.set(["l"], ["a", "b"])
     b.set(["l"], ["a", "c"])
-    assert meet(a, b)["l"] in {("a", "b", "a", "c"), ("a", "c", "a", "b")}, "the lists do not interleave"
+    assert meet(a, b)["l"] in {("a", "b", "a", "c"), ("a", "c", "a", "b")}
+
+
+SAVES = {
+    "set of the root": lambda document, items: document.set([], {"a": {"l": items}}),
+    "set of the parent": lambda document, items: document.set(["a"], {"l": items}),
+    "set of the list": lambda document, items: document.set(["a", "l"], items),
+    "update of the root": lambda document, items: document.update([], {"a": {"l": items}}),
+    "update of the parent": lambda document, items: document.update(["a"], {"l": items}),
+}
+
+
+@pytest.mark.parametrize("way", SAVES)
+@pytest.mark.parametrize(
+    ("start", "first", "later", "merged"),
+    [
+        (("x", "y", "x"), ("x", "y", "x"), ("x", "y", "x"), ("x", "y", "x")),
+        (("x", "y"), ("x", "y", "z"), ("w", "x", "y"), ("w", "x", "y", "z")),
+        (("x", "y"), ("x",), ("x", "y"), ("x", "y")),
+        ((1, 2), (1, 3), (1, 4), (1, 4)),
+        (((1, "x"),), ((2, "x"),), ((3, "x"),), ((3, "x"),)),
+        (({"id": 7, "t": "x"},), ({"id": 7, "t": "y"},), ({"id": 7, "t": "z"},), ({"id": 7, "t": "z"},)),
+        (({"t": "x", "n": 1},), ({"t": "x", "n": 2},), ({"t": "x", "n": 3},), ({"t": "x", "n": 3},)),
+        (({"l": ("x",)},), ({"l": ("x", "y")},), ({"l": ("w", "x")},), ({"l": ("w", "x", "y")},)),
+    ],
+)
+def test_concurrent_saves_keep_each_element_once(way, start, first, later, merged) -> None:
+    a, b = replicas(2, {"a": {"l": start}})
+    SAVES[way](a, first)
+    SAVES[way](b, later)
+    assert {"a": {"l": merged}} == meet(a, b)
+
+
+def test_reordered_list_has_each_element_once_beside_a_save() -> None:
+    a, b = replicas(2, {"l": ["x", "y", "z"]})
+    a.set(["l"], ["z", "x", "y"])
+    b.set(["l"], ["x", "y", "z"])
+    assert ("z", "x", "y") == meet(a, b)["l"]
+
+
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        ({"guest": "Ida"}, {"guest": "Ole"}),
+        ({"guest": {"name": "Ida"}}, {"guest": {"name": "Ole"}}),
+        ({"guest": {"id": 1}}, {"guest": {"id": 2}}),
+        ({"id": 1}, {"id": 2}),
+        ({"id": 1}, {"bed": 2}),
+        ({"id": None, "guest": "Ida"}, {"id": None, "guest": "Ole"}),
+        ({"bed": 1}, 5),
+    ],
+)
+def test_element_that_names_another_thing_gets_no_edit_of_the_one_that_it_replaces(old, new) -> None:
+    a, b = replicas(2, {"l": [old]})
+    a.set(["l"], [new])
+    b.set(["l", 0, "phone"], "0101")
+    assert new in meet(a, b)["l"]
+
+
+def test_saved_list_outlives_a_concurrent_deletion_whole() -> None:
+    a, b = replicas(2, {"l": [{"t": "x", "n": 1}, "y"]})
+    a.delete(["l"])
+    b.set(["l"], [{"t": "x", "n": 2}, "y"])
+    assert {"l": ({"t": "x", "n": 2}, "y")} == meet(a, b)
 
 
 @pytest.mark.slow
