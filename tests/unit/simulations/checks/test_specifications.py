@@ -119,3 +119,48 @@ def test_removed_key_loses_what_the_removal_saw_and_no_more() -> None:
     )
     assert problem("ORMap", {"k": {"ORSet": ("x",)}}, *calls) == ""
     assert problem("ORMap", {"k": {"ORSet": ("x",), "PNCounter": 5}}, *calls)
+
+
+def write(field: str) -> tuple[object, ...]:
+    return "insert", {field: 1}, None, "overwrite"
+
+
+def test_edit_that_races_with_a_deletion_is_dropped_only_by_another_creation() -> None:
+    created, deletion = op(A, 1, write("a")), op(A, 2, ("clear",), sees={A: 1})
+    edit, other_edit = op(B, 1, write("b"), sees={A: 1}), op(C, 1, write("c"), sees={A: 1})
+    assert "" == problem("Row", {"a": 1, "b": 1, "c": 1}, created, deletion, edit, other_edit)
+    assert problem("Row", {"a": 1, "c": 1}, created, deletion, edit, other_edit)
+    again = op(A, 3, write("d"), sees={A: 2})
+    assert "" == problem("Row", {"d": 1}, created, deletion, edit, again)
+    assert problem("Row", {"a": 1, "b": 1}, created, deletion, edit, again)
+
+
+def row_history_problem(seed: int) -> str:
+    """Three replicas write and delete a row, and get each other's deltas in any order."""
+    rng, table = random.Random(seed), ReplicaTable()
+    states = {name: State(registry.get("Row"), table, replica_id=name) for name in (A, B, C)}
+    calls, deltas, applied = [], [], {name: [] for name in states}
+    for step in range(1, 15):
+        name = rng.choice(list(states))
+        for call, delta in zip(calls, deltas, strict=True):
+            if call not in applied[name] and rng.random() < 0.4:
+                states[name].join(delta)
+                applied[name].append(call)
+        kind, *arguments = ("clear",) if rng.random() < 0.3 else write(f"field {step}")
+        if delta := states[name].apply(Operation(kind, tuple(arguments)), now_ms=step):
+            call = op(name, step, (kind, *arguments))
+            call.order = step
+            for event in (each.event for each in applied[name]):
+                key = (0, event.replica_id)
+                call.visible[key] = (*call.visible.get(key, ()), (event.first, event.last))
+            calls.append(call)
+            deltas.append(delta)
+            applied[name].append(call)
+    for delta in deltas:
+        states[A].join(delta)
+    return problem("Row", states[A].value, *calls)
+
+
+@pytest.mark.slow
+def test_specification_of_rows_accepts_concurrent_histories() -> None:
+    assert [] == [(seed, found) for seed in range(150) if (found := row_history_problem(seed))]
