@@ -46,6 +46,9 @@ RENEW_NS: Final = 500_000_000
 _QUEUED_NS: Final = 250_000_000
 _SLOW_BYTES_PER_S: Final = 750_000
 
+# A voter is *distant* once all its answers have been too late for this long. A stall delays only a few of them.
+_DISTANT_NS: Final = 5_000_000_000
+
 GRACE_NS: Final = 10_000_000_000
 """How long a node without a majority waits before it starts durable calls and jobs anyway (see `LeaseState`).
 
@@ -131,6 +134,8 @@ class Lease:
         self._received_bytes: dict[int, int] = {}
         self._shortest_ns: dict[str, int] = {}
         self.is_slow = False
+        # For each voter whose answers are too late to keep the lease, when the first of them arrived.
+        self._late_since_ns: dict[str, int] = {}
         # Catch-up rounds are numbered. `_round` is the latest round, and `_needed_round` must finish before the state
         # becomes CURRENT. For each peer, `_pulls` holds the running round and `_reached` the last finished round.
         # `_wide_round` is the latest round that includes the non-voters.
@@ -288,6 +293,14 @@ class Lease:
         """Returns the peers that have listed events for a catch-up round which this node still lacks."""
         return [peer for peer, (_, targets) in self._pulls.items() if targets.are_awaited]
 
+    def distant_voters(self) -> list[str]:
+        """Returns the linked voters whose round trips are too long for the lease, if the others are no majority."""
+        now_ns, linked = self._kernel.now_ns, self._kernel.outbox.peers
+        late = {peer for peer, since_ns in self._late_since_ns.items() if since_ns + _DISTANT_NS <= now_ns}
+        if not self._is_wanted(now_ns) or self._is_linked_to_majority(self.voters - late):
+            return []
+        return sorted(late.intersection(linked))
+
     # --- inputs
 
     def loaded(self) -> None:
@@ -297,6 +310,10 @@ class Lease:
     def on_answer(self, peer: str, answer: quorum_wire.Refused) -> None:
         """Records a voter's answer to a lease renewal, and its wall clock. Ignores late or unrelated answers."""
         asked_ns, now_ns = self._requests.get(answer.number), self._kernel.now_ns
+        if asked_ns is not None and now_ns - asked_ns <= FRESH_NS - RENEW_NS:
+            self._late_since_ns.pop(peer, None)
+        elif peer in self.voters and self._is_wanted(now_ns):
+            self._late_since_ns.setdefault(peer, now_ns)
         if asked_ns is None or asked_ns + FRESH_NS <= now_ns:
             return
         self._notice_expiry()

@@ -110,6 +110,30 @@ def test_voter_on_an_empty_disk_does_not_complete_a_majority() -> None:
     assert mesh["a"].replica.lease.state is LeaseState.WAITING
 
 
+def run_with_delay(mesh: Mesh, seconds: int, *, round_trip_s: float) -> None:
+    """Runs in steps of 0.1 s, and delays each message from or to the node a."""
+    in_flight = []
+    for step in range(10 * seconds):
+        mesh.advance(0.1)
+        for name, node in mesh.nodes.items():
+            node.flush()
+            node.sync()
+            for message in mesh.take_sent(name):
+                delay = round(5 * round_trip_s) if "a" in (name, message.peer) else 0
+                in_flight.append((step + delay, name, message))
+        for _, name, message in (each for each in in_flight if each[0] == step):
+            mesh.deliver(name, message)
+
+
+@pytest.mark.parametrize(("round_trip_s", "distant"), [(1.0, []), (1.6, ["b", "c"]), (3.0, ["b", "c"])])
+def test_voters_are_named_while_their_round_trips_are_too_long_for_the_lease(round_trip_s, distant) -> None:
+    mesh = holding("abc")
+    run_with_delay(mesh, 10, round_trip_s=round_trip_s)
+    assert [distant, [], []] == [node.replica.lease.distant_voters() for node in mesh.nodes.values()]
+    run(mesh, 1)
+    assert [] == mesh["a"].replica.lease.distant_voters()
+
+
 def clock_with(**readings: int) -> VoterClock:
     clock = VoterClock()
     for voter, wall_ms in readings.items():
