@@ -2,6 +2,7 @@ package crdtmesh
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 	"unicode/utf8"
@@ -61,8 +62,7 @@ const operationMetadata = "crdtmesh.operation"
 
 // WithOperationID sets an idempotency key. A retry with the same id, at the same node and within ten minutes, is not
 // applied again and returns the first result. A result above 8 KiB is not stored, so the retry fails with
-// "unreadable_answer". With the result type any or struct{}, it logs a warning and returns the zero value instead. The
-// id of another action fails with "invalid_request".
+// [ErrResultMissing], unless the result type is struct{}. The id of another action fails with "invalid_request".
 func WithOperationID(id string) CallOption { return withIdentity(operationMetadata, id) }
 
 const existingMetadata = "crdtmesh.existing"
@@ -102,16 +102,18 @@ func Call[T any](ctx context.Context, actor Actor, action string, argument any, 
 	return result, err
 }
 
-// missingResult returns the error of a retry whose result is not stored. A caller that ignores the result gets none,
-// because it would retry until its id has expired, and then write twice.
+// ErrResultMissing means that an earlier attempt with the call's operation id was applied, but that its result is not
+// stored. Do not retry: once the id has expired, a retry would be applied again.
+var ErrResultMissing = errors.New("an earlier attempt was applied, but its result was not stored " +
+	"(the limit is 8192 bytes); read it with another call")
+
+// missingResult returns the error of a retry whose result is not stored, or nil if the caller takes no result.
 func missingResult(action string, result any) error {
-	const advice = "(the limit is 8192 bytes); read it with another call"
 	switch result.(type) {
-	case *any, *struct{}, *None:
-		warnOnce(action + ": a retry returned the zero value, because an earlier attempt was applied and its result is not stored " + advice)
+	case *struct{}, *None:
 		return nil
 	}
-	return maybeApplied("unreadable_answer", "%s: an earlier attempt was applied, but its result was not stored %s", action, advice)
+	return fmt.Errorf("%s: %w", action, ErrResultMissing)
 }
 
 func decodeResult(action, typeURL string, payload []byte, result any) error {

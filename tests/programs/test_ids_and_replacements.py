@@ -4,11 +4,13 @@ Each must pass on the previous release too (`python -m tests.previous --ordinary
 """
 
 import asyncio
+import contextlib
 
 import pytest
 
 from crdtmesh.sdk import Context, Retry, action
 from crdtmesh.testing import simulated
+from crdtmesh.wire.payloads import UnreadableAnswer
 from tests.programs.orders import meter, outcome, read_late, shop, wait
 
 # The partitions begin after 3 s, and the majority notices them within 2.5 s. An earlier call may end as `unknown`.
@@ -36,7 +38,11 @@ def test_job_that_ignores_a_large_result_finishes_after_an_exception(is_typed):
     class Front:
         @action(retry=Retry(attempts=3))
         async def run(self, ctx: Context) -> None:
-            await ctx.client.actor(order if is_typed else "shop", "order", operation_id="invoice-7").invoice()
+            if is_typed:
+                with contextlib.suppress(UnreadableAnswer):
+                    await ctx.client.actor(order, "order", operation_id="invoice-7").invoice()
+            else:
+                await ctx.client.invoke("shop", "order", "invoice", operation_id="invoice-7", returns=None)
             assert ctx.attempt > 1, "the mail server is down"
 
     async def scenario(cluster):

@@ -18,6 +18,7 @@ import sys
 from dataclasses import dataclass
 from crdtmesh.sdk import Client, Context, Retry, System, action
 from crdtmesh.sdk.host.host import main
+from crdtmesh.wire.payloads import UnreadableAnswer
 system = System("s")
 
 @dataclass
@@ -49,8 +50,13 @@ class Desk:
     @action
     async def twice(self, ctx: Context, size: int) -> bool:
         async with Client(sys.argv[1]) as client:
-            results = [await client.invoke("s", "till", "long", size, operation_id=str(size)) for _ in range(2)]
-        return results[0] == results[1]
+            first = await client.invoke("s", "till", "long", size, operation_id=str(size))
+            try:
+                assert first == await client.invoke("s", "till", "long", size, operation_id=str(size))
+            except UnreadableAnswer:
+                await client.invoke("s", "till", "long", size, operation_id=str(size), returns=None)
+                return False
+        return True
 
 sys.exit(main(["__main__:system", "--endpoint", sys.argv[1]]))
 """
@@ -59,6 +65,7 @@ IN_GO = """package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"strings"
@@ -85,9 +92,9 @@ func main() {
 	desk.Handle("twice", func(ctx context.Context, _ *crdtmesh.None, size int) (bool, error) {
 		id := crdtmesh.WithOperationID(fmt.Sprint(size))
 		first, _ := crdtmesh.Call[string](ctx, target, "long", size, id)
-		second, err := crdtmesh.Call[string](ctx, target, "long", size, id)
-		if err != nil && strings.Contains(err.Error(), "its result was not stored") {
-			_, err = crdtmesh.Call[any](ctx, target, "long", size, id)
+		second, err := crdtmesh.Call[any](ctx, target, "long", size, id)
+		if errors.Is(err, crdtmesh.ErrResultMissing) && !crdtmesh.MayHaveHappened(err) {
+			_, err = crdtmesh.Call[struct{}](ctx, target, "long", size, id)
 			return false, err
 		}
 		if err == nil && first != second {
@@ -103,7 +110,7 @@ func main() {
 """
 
 IN_TYPESCRIPT = """
-import { actor, connect, PNCounter, Stateless, validated } from 'crdtmesh'
+import { actor, connect, mayHaveHappened, PNCounter, ResultMissing, Stateless, validated } from 'crdtmesh'
 const mesh = connect({ addresses: process.argv[2] })
 const where = (fits) => ({ '~standard': { validate: (value) => (fits(value) ? { value } : { issues: [{}] }) } })
 await mesh.serve('s', actor('till', PNCounter, {
@@ -112,7 +119,14 @@ await mesh.serve('s', actor('till', PNCounter, {
   checked: validated(where((size) => size.value >= 0), () => {}),
   async twice(_, size) {
     const call = () => mesh.actor('s/till', { operationId: String(size) }).long(size)
-    return (await call()) === (await call())
+    const first = await call()
+    try {
+      if (first !== (await call())) throw new Error('a retry returned another result without an error')
+    } catch (error) {
+      if (error instanceof ResultMissing && !mayHaveHappened(error)) return false
+      throw error
+    }
+    return true
   },
 }))
 """
@@ -166,7 +180,7 @@ async def test_replies_tell_repeats_missing_results_and_invalid_arguments(comman
         other = await nodes.start("b", join=hosting)
         client = await exits.enter_async_context(Client(other.grpc))
         session = await exits.enter_async_context(ClientSession(f"http://{other.http}"))
-        host = await asyncio.create_subprocess_exec(*command, hosting.grpc, stderr=asyncio.subprocess.PIPE)
+        host = await asyncio.create_subprocess_exec(*command, hosting.grpc)
         exits.push_async_callback(host.wait)
         exits.callback(host.kill)
         while len(await client.actors()) < 2:  # noqa: ASYNC110
@@ -180,6 +194,4 @@ async def test_replies_tell_repeats_missing_results_and_invalid_arguments(comman
         await check_retries(post)
         assert await client.invoke("s", "desk", "twice", 8_000)
         assert not await client.invoke("s", "desk", "twice", LIMIT)
-        while b"its result is not stored" not in (line := await host.stderr.readline()):
-            assert line
         await check_arguments(post, client, is_typescript=command[0] == "node")

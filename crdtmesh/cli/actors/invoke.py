@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     "--operation-id",
     default="",
     metavar="ID",
-    help="Idempotency key: a retry with the same ID prints the first result (null if over 8 KiB).",
+    help="Idempotency key: a retry with the same ID prints the first result, if that was at most 8 KiB.",
 )
 @click.option("--node", default="", metavar="NAME", help="Run the call on this node, as a per-node actor requires.")
 @click.option("--everywhere", is_flag=True, help="Run the call on every node that hosts the actor.")

@@ -6,11 +6,10 @@
 import { setMaxListeners } from 'node:events'
 import { create, fromBinary } from '@bufbuild/protobuf'
 import { TIMER_MS_MAX } from './durations.js'
-import { failureOf, MeshError, notApplied } from './errors.js'
+import { failureOf, MeshError, notApplied, ResultMissing } from './errors.js'
 import { type ActorName, Handles } from './handles.js'
 import { decodeConverted, encodePayload } from './payloads.js'
 import { readerValue } from './values.js'
-import { warnOnce } from './warnings.js'
 import { type CallBatch, CallBatchSchema, CallExtraSchema, type ReplyBatch } from './wire/crdtmesh/v1/actors_pb.js'
 import { ErrorCode, Outcome, ValueSchema } from './wire/crdtmesh/v1/values_pb.js'
 
@@ -45,10 +44,6 @@ const WAITED_TOO_LONG =
 /** An id that no call has. A failure with this id asks the client to move to another node. */
 const NOTICE_ID = 2n ** 64n - 1n
 
-const RESULT_MISSING =
-  'a retry returned undefined, because an earlier attempt was applied and its result is not stored (the limit is ' +
-  '8192 bytes); read it with another call'
-
 export interface Call {
   actor: ActorName
   action: string
@@ -72,7 +67,7 @@ interface Pending extends Call {
   /** The listener that is registered on `signal`. */
   abort?: () => void
   resolve(answer: [typeUrl: string, payload: Uint8Array]): void
-  reject(error: MeshError): void
+  reject(error: MeshError | ResultMissing): void
 }
 
 export class Calls {
@@ -216,8 +211,8 @@ export class Calls {
     if (this.#waiting.size) this.#measure(batch.id)
     for (const binding of batch.bindings) this.#types.set(binding.handle, binding.target.value as string)
     for (const id of batch.missingResults) {
-      const call = this.#sent.get(id)
-      if (call) warnOnce(RESULT_MISSING, { system: call.actor.system, action: call.action })
+      const call = this.#end(id)
+      call?.reject(new ResultMissing(call.action))
     }
     for (const [index, id] of batch.id.entries()) {
       const typeUrl = this.#types.get(batch.typeUrl[index] ?? 0) ?? ''

@@ -5,7 +5,7 @@ from __future__ import annotations
 import functools
 import json
 from collections.abc import Mapping
-from typing import Any, NamedTuple, TypeForm, cast
+from typing import Any, TypeForm, cast
 
 from crdtmesh.common.call_metadata import EXISTING_METADATA, EXPIRES_METADATA, STATE_VALUE, STORE_METADATA
 from crdtmesh.common.durations import Duration, expires_ms
@@ -13,7 +13,6 @@ from crdtmesh.common.levels import NODE_METADATA, OPERATION_METADATA, WRITE_LEVE
 from crdtmesh.common.nested_calls import RESULT_BYTES_MAX
 from crdtmesh.common.repeats import MISSING_RESULT
 from crdtmesh.sdk.errors import CallError, error_for
-from crdtmesh.sdk.transport.node_warnings import warn_once
 from crdtmesh.sdk.values.checks import Check, Mismatch, Purpose, check_for
 from crdtmesh.sdk.values.type_variables import AnswerT
 from crdtmesh.wire import payloads
@@ -76,12 +75,6 @@ def _class_check(kind: Any) -> Check:
     return check_for(kind, Purpose.RESULT)
 
 
-class IfStored(NamedTuple):
-    """A result type that the caller has not asked for, such as the annotation behind a typed reference."""
-
-    kind: Any
-
-
 def answer_as(
     type_url: str, payload: bytes, kind: TypeForm[AnswerT], action: str, *, may_repeat: bool = False
 ) -> AnswerT:
@@ -90,10 +83,13 @@ def answer_as(
     `may_repeat` is for calls with an operation id (idempotency key), whose empty reply is None regardless of `kind`.
     """
     if type_url == MISSING_RESULT:
-        _report_missing(action, is_needed=not isinstance(kind, IfStored) and kind not in (Any, None, type(None)))
-        return cast("AnswerT", None)
-    if isinstance(kind, IfStored):
-        kind = kind.kind
+        if kind in (None, type(None)):
+            return cast("AnswerT", None)
+        # It is no `CallError`, after which a program would retry until its id has expired, and then write twice.
+        raise payloads.UnreadableAnswer(
+            f"{action}: an earlier attempt was applied, but its result was not stored "
+            f"(the limit is {RESULT_BYTES_MAX} bytes); read it with another call"
+        )
     if may_repeat and payloads.is_nothing(type_url):
         return cast("AnswerT", None)
     try:
@@ -113,18 +109,3 @@ def _state_in(payload: bytes) -> Any:
     from crdtmesh.wire.values import plain_from_value
 
     return with_lists(plain_from_value(Value.FromString(payload))[1])
-
-
-def _report_missing(action: str, *, is_needed: bool) -> None:
-    """Raises for a retry without a stored result, if the caller has asked for the result. Otherwise it only warns.
-
-    A program that ignores the result would retry after an error until its id has expired, and then write twice.
-    """
-    advice = f"(the limit is {RESULT_BYTES_MAX} bytes); read it with another call"
-    if is_needed:
-        raise payloads.UnreadableAnswer(
-            f"{action}: an earlier attempt was applied, but its result was not stored {advice}"
-        )
-    warn_once(
-        f"{action}: a retry returned None, because an earlier attempt was applied and its result is not stored {advice}"
-    )

@@ -6,7 +6,6 @@ from collections.abc import Awaitable, Callable
 from typing import Any, Protocol
 
 from crdtmesh.common.durations import Duration
-from crdtmesh.sdk.actors.calls.call_options import IfStored
 from crdtmesh.sdk.transport.refs import ActorRef
 from crdtmesh.wire import payloads
 
@@ -42,8 +41,6 @@ class OneOperation:
             used = f"operation id {self._operation_id!r:.64} belongs to the call of {self._action}"
             raise ValueError(f"{used}; call client.actor again for {action}")
         self._action = action
-        if "returns" in options:
-            options["returns"] = IfStored(options["returns"])
         return self._invoke(system, actor, action, argument, operation_id=self._operation_id, **options)
 
 
