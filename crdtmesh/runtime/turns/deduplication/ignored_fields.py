@@ -24,7 +24,7 @@ from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.kernel.kernel import Kernel
 from crdtmesh.runtime.messages import CallExtra, CallFailure, not_applied
-from crdtmesh.runtime.origins import QUEUED, route_id_source
+from crdtmesh.runtime.origins import Origin, route_id_source
 from crdtmesh.runtime.records.records import Turn
 from crdtmesh.runtime.turns.deduplication.task_pins import StoredWork
 
@@ -60,7 +60,7 @@ def may_lack_field(kernel: Kernel, turn: Turn) -> bool:
     """Whether a host may have dropped a field in any attempt of the stored work that a turn is part of."""
     if turn.work.may_lack_field:
         return True
-    if not turn.work.owner or not (turn.origin in QUEUED or is_route_of_task(turn.extra)):
+    if not turn.work.owner or turn.origin is Origin.PLAIN:
         return False
     view = kernel.replica.read(action_key(IGNORED_FIELDS_PREFIX, "ORSet", turn.actor, turn.action))
     if view is None:
