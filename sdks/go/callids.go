@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 )
@@ -32,6 +33,8 @@ const (
 	// likenessChars and slotChars are the lengths of the hashes by which a target compares a call with earlier attempts.
 	likenessChars = 16
 	slotChars     = 8
+	// outlineChars is the length of the part of an outline that hashes the argument. The rest hashes its zero fields' names.
+	outlineChars = 12
 
 	eventIDPrefix = "\x1fevent"
 )
@@ -41,6 +44,8 @@ type callID struct {
 	id, earlierID, retryPosition   string
 	strictness                     string // "1" if it is strict, "2" if the call that its turn serves is, or else ""
 	dropped, likeness, slot, basis string
+	untimed, outline               string
+	isNamed                        bool // the task's own call has a name
 }
 
 // servedCall describes the nested call that a turn serves.
@@ -81,12 +86,16 @@ func (t *Turn) identify(next *call, argument any, isCommand bool) (ended func(er
 func (t *Turn) describe(next *call, id callID, isCommand bool) {
 	next.metadata[operationMetadata] = id.id
 	next.metadata[nestedMetadata] = strings.Join([]string{id.id, id.earlierID, id.retryPosition, digit(isCommand), digit(t.isOfJob())}, ",")
-	hasHashes := id.slot != "" || id.basis != ""
+	hasMore := id.untimed != "" || id.isNamed || id.outline != ""
+	hasHashes := id.slot != "" || id.basis != "" || hasMore
 	if hasHashes || id.strictness != "" || id.dropped != "" {
 		next.metadata[nestedMetadata] += ",0," + cmp.Or(id.strictness, "0") + "," + id.dropped
 	}
 	if hasHashes {
 		next.metadata[nestedMetadata] += "," + id.likeness + "," + id.slot + "," + id.basis
+	}
+	if hasMore {
+		next.metadata[nestedMetadata] += "," + id.untimed + "," + digit(id.isNamed) + "," + id.outline
 	}
 }
 
@@ -157,6 +166,7 @@ func (t *Turn) nextID(next *call, argument any, name string) callID {
 	}
 	made.slot = digest(family, position)[:slotChars]
 	if name != "" {
+		made.isNamed = true
 		return made
 	}
 	// Work that lacks a field may have begun on the other release, and a restart may have reset its attempts.
@@ -166,18 +176,22 @@ func (t *Turn) nextID(next *call, argument any, name string) callID {
 	if t.isStrict() {
 		made.strictness = "1"
 	}
-	if len(t.ignored.dropped) == 0 { // without a field, two different requests could look alike
-		made.likeness = t.likeness(family, argument, next)
+	reduced, now := reducedArgument(argument, next), time.Now()
+	if masked := untimedArgument(reduced, cmp.Or(t.began, now), now); masked != "" {
+		made.untimed = t.likeness(family, "untimed "+masked)
+	}
+	if reduced == "" || len(t.ignored.dropped) > 0 { // without a field, two different requests could look alike
+		return made
+	}
+	made.likeness = t.likeness(family, reduced)
+	if text, zeros := outlinedArgument(argument, next, reduced); text != "" {
+		made.outline = (t.likeness(family, "outline "+text)[:outlineChars] + digest(zeros))[:likenessChars]
 	}
 	return made
 }
 
 // likeness returns the hash that a task's call shares with its other forms. Calls that are alike are counted.
-func (t *Turn) likeness(family string, argument any, next *call) string {
-	reduced := reducedArgument(argument, next)
-	if reduced == "" {
-		return ""
-	}
+func (t *Turn) likeness(family, reduced string) string {
 	alike := digest(family, "like", reduced)
 	return digest(alike, t.countCall(alike))[:likenessChars]
 }
@@ -205,7 +219,13 @@ func (t *Turn) inheriting(made callID, step string) callID {
 	if !isNested {
 		return made
 	}
-	made.dropped = origin.dropped
+	made.dropped, made.isNamed = origin.dropped, origin.isNamed
+	if origin.untimed != "" {
+		made.untimed = digest(origin.untimed, step)[:likenessChars]
+	}
+	if len(origin.outline) == likenessChars {
+		made.outline = digest(origin.outline[:outlineChars], step)[:outlineChars] + origin.outline[outlineChars:]
+	}
 	if origin.strictness == "1" || origin.strictness == "2" {
 		made.strictness = "2"
 	}
@@ -228,6 +248,7 @@ func (t *Turn) served() (origin servedCall, isNested bool) {
 	origin.isCommand, origin.isOfJob = at(values, 3) == "1", at(values, 4) == "1"
 	origin.strictness, origin.dropped = at(values, 6), at(values, 7)
 	origin.likeness, origin.slot, origin.basis = at(values, 8), at(values, 9), at(values, 10)
+	origin.untimed, origin.isNamed, origin.outline = at(values, 11), at(values, 12) == "1", at(values, 13)
 	return origin, len(values) >= 4 && values[0] == t.OperationID()
 }
 

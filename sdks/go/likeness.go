@@ -11,8 +11,10 @@ import (
 	"math/big"
 	"reflect"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -24,9 +26,14 @@ const classKey = "\x00class"
 var varyingText = regexp.MustCompile(`\d{4}-\d\d-\d\d|\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[+-]\d\d:\d\d)?` +
 	`|[0-9a-fA-F]{8}(-?[0-9a-fA-F]{4}){3}-?[0-9a-fA-F]{12}|\b[1-3]\d{9}(\d{3}){0,3}(\.\d+)?\b`)
 
+// instantText matches ISO times, and the Unix times of varyingText.
+var instantText = regexp.MustCompile(`\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(\.\d+)?([+-]\d\d:\d\d|Z)?` +
+	`|\b[1-3]\d{9}(\d{3}){0,3}(\.\d+)?\b`)
+
 // reducer reduces one argument.
 type reducer struct {
 	namesClasses, isIrreducible bool
+	zeros                       []string // the names of the fields that it has left out
 }
 
 // reducedArgument returns an argument without its zero fields, or "" if the argument has no likeness.
@@ -37,6 +44,55 @@ func reducedArgument(argument any, next *call) string {
 // maskedArgument is like reducedArgument, but also leaves out the names of types, and masks all times and UUIDs.
 func maskedArgument(argument any, next *call) string {
 	return varyingText.ReplaceAllLiteralString(new(reducer).text(argument, next), "*")
+}
+
+// untimedArgument returns a reduced argument with its times masked, or "" if it has no clock reading: a time within a
+// second of the attempt. A number is masked only if it is one, because a barcode looks like a Unix time too.
+func untimedArgument(reduced string, began, now time.Time) string {
+	hasReading := false
+	masked := instantText.ReplaceAllStringFunc(reduced, func(text string) string {
+		isReading := slices.ContainsFunc(instantsOf(text), func(each time.Time) bool {
+			return !each.Before(began.Add(-time.Second)) && !each.After(now.Add(time.Second))
+		})
+		hasReading = hasReading || isReading
+		if isReading || text[4] == '-' {
+			return "*"
+		}
+		return text
+	})
+	if !hasReading {
+		return ""
+	}
+	return masked
+}
+
+// instantsOf returns the times that a match of instantText can stand for. Without a zone it is UTC or local time.
+func instantsOf(text string) []time.Time {
+	if text[4] != '-' {
+		seconds, _ := strconv.ParseInt(text[:10], 10, 64)
+		nanos, _ := strconv.ParseInt((strings.Replace(text[10:], ".", "", 1) + "000000000")[:9], 10, 64)
+		return []time.Time{time.Unix(seconds, nanos)}
+	}
+	text = text[:10] + "T" + text[11:]
+	if zoned, err := time.Parse(time.RFC3339, text); err == nil {
+		return []time.Time{zoned}
+	}
+	// Text that is no time becomes the zero time, which is no clock reading.
+	universal, _ := time.Parse(time.RFC3339, text+"Z")
+	local, _ := time.ParseInLocation("2006-01-02T15:04:05", text, time.Local)
+	return []time.Time{universal, local}
+}
+
+// outlinedArgument returns a reduced argument without the names of its types, and the names of its zero fields. The text
+// is "" if the argument has no named type.
+func outlinedArgument(argument any, next *call, reduced string) (text, zeros string) {
+	if !strings.Contains(reduced, canonicalJSON(classKey)) {
+		return "", ""
+	}
+	var r reducer
+	text = r.text(argument, next)
+	slices.Sort(r.zeros)
+	return text, strings.Join(slices.Compact(r.zeros), ",")
 }
 
 func (r *reducer) text(argument any, next *call) string {
@@ -73,6 +129,7 @@ func (r *reducer) plain(decoded any, source reflect.Value) any {
 		for key, item := range decoded {
 			if part := parts[key]; isClass && part.IsValid() && part.IsZero() && !isEntry(source.Type(), key) {
 				delete(decoded, key)
+				r.zeros = append(r.zeros, key)
 			} else {
 				decoded[key] = r.plain(item, part)
 			}

@@ -25,6 +25,8 @@ func TestArgumentsAreReducedAsInThePythonSDK(t *testing.T) {
 		Argument        json.RawMessage
 		Class, Message  string
 		Reduced, Masked string
+		Untimed         string
+		Outline         []string
 	}
 	text, _ := os.ReadFile("../conformance/likeness.json")
 	expectEqual(t, nil, json.Unmarshal(text, &vectors))
@@ -45,6 +47,10 @@ func TestArgumentsAreReducedAsInThePythonSDK(t *testing.T) {
 		next.typeURL, next.payload, _ = encodePayload(argument)
 		expectEqual(t, vector.Reduced, reducedArgument(argument, &next))
 		expectEqual(t, vector.Masked, maskedArgument(argument, &next))
+		began := time.Unix(1_800_000_000, 0)
+		expectEqual(t, vector.Untimed, untimedArgument(vector.Reduced, began, began.Add(5*time.Second)))
+		text, zeros := outlinedArgument(argument, &next, vector.Reduced)
+		expectEqual(t, vector.Outline, []string{text, zeros})
 	}
 }
 
@@ -85,4 +91,23 @@ func TestBasisOfAStatefulCallHasTheStateAtTheStartOfItsTurn(t *testing.T) {
 	expectEqual(t, digest("7")[:slotChars]+digest(`"tea"`)[:slotChars], basis)
 	_, basis = sentHashes(t, till, map[string]string{operationMetadata: eventIDPrefix + ":1"})
 	expectEqual(t, "", basis)
+}
+
+func TestAttemptsOfAJobShareAHashOfACallWithAClockReading(t *testing.T) {
+	var sent []string
+	till := NewTestActor("shop", NewActor("till", Stateless).Handle("do", func(ctx context.Context, _ *None) error {
+		return TurnOf(ctx).Call(ctx, TurnOf(ctx).Actor("stock"), "take", time.Now(), nil)
+	}))
+	till.OnCall = func(call TestCall) (any, error) {
+		sent = append(sent, at(strings.Split(call.Metadata[nestedMetadata], ","), 11))
+		return nil, nil
+	}
+	for range 2 {
+		_, err := till.Call(t.Context(), "do", nil, func(chosen *terms) {
+			chosen.metadata = map[string]string{operationMetadata: "job", scopeMetadata: "job"}
+		})
+		expectEqual(t, nil, err)
+	}
+	expectEqual(t, likenessChars, len(sent[0]))
+	expectEqual(t, sent[0], sent[1])
 }

@@ -26,7 +26,7 @@ const (
 //
 // If this turn has an operation ID, as jobs and durable calls do, a retry of the turn does not apply the call's write
 // again, and gets its first result. A job recognizes its calls by their arguments. If an argument differs between
-// attempts, as a timestamp does, name the call within this turn with [WithOperationID].
+// attempts, as a random ID does, name the call within this turn with [WithOperationID].
 //
 // In any turn, the handler itself may retry a named call after the outcome [Unknown]: calls with the same name and
 // argument are then applied once, until one of them succeeds.

@@ -67,8 +67,21 @@ async def asks_what_is_missing(job):
 
 async def undoes_its_call(job):
     for step in ["reserve", "release"] if job.runs == 1 else ["reserve"]:
-        await job.actor().book(stamped(job, step))
+        await job.actor(name=f"{step} {job.runs}").book(stamped(job, step))
     await job.step()
+
+
+async def names_equal_rows(job):
+    for row in ROWS[job.saved :]:
+        await job.actor(name=f"row {row}").book(stamped(job, 500))
+        job.saved += 1
+        await job.step()
+
+
+async def names_its_samples(job):
+    for _ in ROWS:
+        await job.actor(name=f"sample {time.time()}").book({"degrees": 20, "at": time.time()})
+        await job.step()
 
 
 async def names_its_calls(job):
@@ -92,11 +105,13 @@ PROGRAMS = {
     "rows with UUIDs": resumed(plain, UUIDS, rows=UUIDS),
     "rows with their own times": resumed(plain, TIMES, at=1, rows=TIMES),
     "rows get a timestamp": resumed(stamped, ROWS, "row", at=1),
-    "equal rows get a timestamp": resumed(stamped, [500] * 6, "row", at=1, rows=[500] * 6),
+    "equal rows get a timestamp": Program(names_equal_rows, [500] * 6, 1, "row"),
     "behind a stateless actor": resumed(plain, ROWS, through="clerk"),
-    "a stateless actor picks the row": resumed(lambda job, _: {"at": job.ctx.now}, ROWS, "row", 1, through="picker"),
+    "a stateless actor picks the row": resumed(
+        lambda job, row: {"at": job.ctx.now, "step": row}, ROWS, "row", 1, through="picker"
+    ),
     "it picks rows with UUIDs": resumed(
-        lambda job, _: {"at": job.ctx.now, "of": UUIDS}, UUIDS, "row", 1, through="picker"
+        lambda job, row: {"at": job.ctx.now, "step": row, "of": UUIDS}, UUIDS, "row", 1, through="picker"
     ),
     "another order": Program(each_row(plain, lambda run: ROWS if run == 1 else ROWS[::-1]), [0, 1, 2, 5, 4, 3]),
     "a row arrives": Program(each_row(plain, lambda run: [-1] * (run - 1) + ROWS), [0, 1, 2, -1, 3, 4, 5]),
@@ -104,7 +119,7 @@ PROGRAMS = {
     "a business key and a random id": once(lambda _: {"order": 7, "trace": str(uuid.uuid4())}, [7, 7], "order"),
     "two classes": once(lambda run: (Deposit, Withdrawal)[run - 1](5), ["deposit", "withdrawal"], "kind"),
     "two secrets": once(lambda run: Login(password=f"word {run}"), ["word 1", "word 2"], "password"),
-    "samples": Program(each_row(lambda *_: {"degrees": 20, "at": time.time()}), [20] * 9, key="degrees"),
+    "samples": Program(names_its_samples, [20] * 9, key="degrees"),
     "renews a lease": Program(
         each_row(lambda job, _: {"holder": "me", "until": job.ctx.now + timedelta(seconds=30)}), ["me"] * 9, 3, "holder"
     ),
@@ -132,7 +147,7 @@ def test_each_poll_of_a_job_is_applied_with_its_own_time():
 
     @system.actor("front")
     class Front:
-        @action
+        @action(retry=Retry(repeat_calls=True))
         async def run(self, ctx: Context) -> int:
             if polls := await ctx.actor("shop", "gate").try_pass(ctx.now.timestamp()):
                 return polls

@@ -23,6 +23,8 @@ _PLAIN: Final = [
     [_TIME_S - 2, _TIME_S + 7, 10**10, {str(_TIME_S): 1}],
     ["2027-01-15T08:00:00Z", "2027-01-15 09:00:05.25+01:00", "2027-01-15T08:00:01.123456"],
     ["2027-01-15T08:00:07Z", "2027-01-15", "2027-13-15T08:00:00Z", "at 2027-01-15T08:00:00Z"],
+    [_TIME_S, 3_017_620_422_003, "2020-01-01T00:00:00Z", "2027-01-15", "0001-01-01T00:00:00"],
+    ["2027-01-15 08:00:01"],
     ["order-0f8fad5b-d9cb-469f-a165-70867728950e", "0F8FAD5BD9CB469FA16570867728950E", "0f8fad5b"],
 ]
 _MESSAGES: Final = [
@@ -40,7 +42,14 @@ class Bill:
 
 
 def _vector(description: dict[str, Any], argument: Any) -> dict[str, Any]:
-    return {**description, "reduced": likeness.reduce(argument).text, "masked": likeness.masked(argument)}
+    reduced = likeness.reduce(argument).text
+    return {
+        **description,
+        "reduced": reduced,
+        "masked": likeness.masked(argument),
+        "untimed": likeness.untimed(reduced, _TIME_S, _TIME_S + 5),
+        "outline": likeness.outline(argument, reduced) or ("", ""),
+    }
 
 
 def text() -> str:

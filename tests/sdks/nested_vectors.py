@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Sequence
 from contextlib import suppress
+from datetime import UTC, datetime
 from types import SimpleNamespace
 from typing import Any, Final, NamedTuple
 
@@ -42,6 +43,7 @@ _RETRY: Final = {"crdtmesh.scope": "s", "crdtmesh.attempt": "2", "crdtmesh.raise
 def _vector(metadata: dict[str, str], made: Sequence[_Call] = _CALLS, *, repeat_calls: bool = False) -> dict[str, Any]:
     attempt = int(metadata.get("crdtmesh.attempt", 1))
     context = SimpleNamespace(operation_id="order-7", ref=ActorRef("shop", "till"), metadata=metadata, attempt=attempt)
+    context.now = datetime.now(UTC)
     ids = CallIds(context, repeats_calls=repeat_calls, aliases={})
     calls = []
     target = ActorRef("shop", "tea", "stock")
@@ -67,6 +69,10 @@ def text() -> str:
         _vector({"crdtmesh.nested": "order-7,,0,0,1,0,0,,0123456789abcdef,01234567,"}),
         _vector({"crdtmesh.nested": "order-7,,3,0,1,0,1,d470b7f6,,01234567,"}),
         _vector({"crdtmesh.nested": "order-7,,0,1,0,0,0,,,,0123456789abcdef"}),
+        _vector(
+            {"crdtmesh.nested": "order-7,,0,0,1,0,0,,0123456789abcdef,01234567,,fedcba9876543210,0,00112233445566ff"}
+        ),
+        _vector({"crdtmesh.nested": "order-7,,0,0,1,0,0,,,01234567,,,1,"}),
     ]
     return "[\n" + ",\n".join(map(json.dumps, vectors)) + "\n]\n"
 

@@ -6,7 +6,7 @@ import { createHash, randomUUID } from 'node:crypto'
 import { inAscii, MeshError } from './errors.js'
 import type { ActorName } from './handles.js'
 import { toText } from './json.js'
-import { masked, reduced } from './likeness.js'
+import { masked, reduced, untimed } from './likeness.js'
 import { decodePayload } from './payloads.js'
 import { isObject } from './releases.js'
 
@@ -20,6 +20,8 @@ const DROPPED_CHARS = 8
 /** The lengths of the hashes by which a target compares a call with earlier attempts. */
 const LIKENESS_CHARS = 16
 const SLOT_CHARS = 8
+/** The length of the part of an outline that hashes the argument. Only the SDKs with classes create one. */
+const OUTLINE_CHARS = 12
 
 const EVENT_ID_PREFIX = '\x1fevent'
 
@@ -33,12 +35,17 @@ interface Hashes {
   likeness: string
   slot: string
   basis: string
+  untimed: string
+  isNamed: boolean
+  outline: string
 }
 
 /** How an attempt began. */
 export interface AttemptStart {
   /** The JSON of the turn's opaque state, which is empty if none is stored; `undefined` for any other kind of state. */
   state?: (() => Uint8Array) | undefined
+  /** When the handler started, by `Date.now()`. */
+  beganMs?: number
 }
 
 /** The ids of the nested calls of one attempt. */
@@ -55,6 +62,7 @@ export class CallIds {
   readonly #origin: Hashes | undefined
   /** The first half of a basis; empty if this turn's calls have none of their own. */
   readonly #state: string
+  readonly #beganMs: number
   readonly #counts = new Map<string, number>()
   /**
    * The metadata of the calls that are in doubt, for each named request. There are several only if equal calls have
@@ -88,6 +96,7 @@ export class CallIds {
       'crdtmesh.nested-route' in metadata || 'crdtmesh.query' in metadata || (this.#origin && isCommand !== '1')
     const isExempt = mayRead || operationId.startsWith(EVENT_ID_PREFIX)
     this.#state = start.state && !isExempt ? sha256(start.state()).slice(0, SLOT_CHARS) : ''
+    this.#beganMs = start.beganMs ?? Date.now()
     this.#isStrict = dropped.length > 0 || 'crdtmesh.strict' in metadata
     this.#dropped = dropped.length ? digest(dropped.join(SEPARATOR)).slice(0, DROPPED_CHARS) : ''
     this.#isRetry = attempt > 1 || this.#isStrict // a restart may have reset the attempts
@@ -132,7 +141,7 @@ export class CallIds {
     const family = digest(...prefix, this.#scope ?? '')
     const position = this.#count(family)
     const byPosition = digest(...prefix, position)
-    const hashes = { strictness: 0, dropped: this.#dropped, likeness: '', slot: '', basis: '' }
+    const hashes = { ...parseHashes(['0']), dropped: this.#dropped }
     if (this.#scope === undefined) {
       const text = this.#state && !callName && masked(argument)
       if (text) hashes.basis = this.#state + digest(text).slice(0, SLOT_CHARS)
@@ -141,8 +150,12 @@ export class CallIds {
     } else {
       hashes.slot = digest(family, position).slice(0, SLOT_CHARS)
       hashes.strictness = Number(this.#isStrict && !callName)
+      hashes.isNamed = Boolean(callName)
+      const text = callName ? '' : reduced(argument)
+      const withoutTimes = untimed(text, this.#beganMs, Date.now())
+      if (withoutTimes) hashes.untimed = this.#likeness(family, `untimed ${withoutTimes}`)
       // Without a field, two different requests could look alike.
-      if (!callName && !this.#dropped) hashes.likeness = this.#likeness(family, argument)
+      if (text && !this.#dropped) hashes.likeness = this.#likeness(family, text)
     }
     const same = callName ? digest(family, 'name', callName) : digest(family, fingerprint(argument))
     const id = family.slice(0, FAMILY_CHARS) + digest(same, this.#count(same)).slice(FAMILY_CHARS)
@@ -150,18 +163,18 @@ export class CallIds {
   }
 
   /** Returns the hash that a task's call shares with its other forms. Calls that are alike are counted. */
-  #likeness(family: string, argument: Payload): string {
-    const text = reduced(argument)
-    if (!text) return ''
+  #likeness(family: string, text: string): string {
     const alike = digest(family, 'like', text)
     return digest(alike, this.#count(alike)).slice(0, LIKENESS_CHARS)
   }
 
   #metadata(id: string, earlierId: string, position: number, hashes: Hashes): Strings {
-    const { strictness, dropped, likeness, slot, basis } = hashes
+    const { strictness, dropped, likeness, slot, basis, untimed, isNamed, outline } = hashes
+    const hasMore = untimed || isNamed || outline
     const values = [id, earlierId, position, 0, Number(this.#isOfJob)]
-    if (strictness || dropped || slot || basis) values.push(0, strictness, dropped)
-    if (slot || basis) values.push(likeness, slot, basis)
+    if (strictness || dropped || slot || basis || hasMore) values.push(0, strictness, dropped)
+    if (slot || basis || hasMore) values.push(likeness, slot, basis)
+    if (hasMore) values.push(untimed, Number(isNamed), outline)
     return { 'crdtmesh.operation': id, 'crdtmesh.nested': values.join() }
   }
 
@@ -181,8 +194,9 @@ export class CallIds {
   }
 }
 
-function parseHashes([strictness, dropped = '', likeness = '', slot = '', basis = '']: string[]): Hashes {
-  return { strictness: Number(strictness), dropped, likeness, slot, basis }
+function parseHashes(values: string[]): Hashes {
+  const [strictness, dropped = '', likeness = '', slot = '', basis = '', untimed = '', isNamed, outline = ''] = values
+  return { strictness: Number(strictness), dropped, likeness, slot, basis, untimed, isNamed: isNamed === '1', outline }
 }
 
 /** Adds the hashes that a call derives from the nested call that its turn serves. */
@@ -192,6 +206,10 @@ function inherit(hashes: Hashes, origin: Hashes, step: (string | number)[], call
   if (!callName) hashes.basis ||= origin.basis
   hashes.slot = origin.slot && digest(origin.slot, ...step).slice(0, SLOT_CHARS)
   hashes.likeness = origin.likeness && digest(origin.likeness, ...step).slice(0, LIKENESS_CHARS)
+  hashes.untimed = origin.untimed && digest(origin.untimed, ...step).slice(0, LIKENESS_CHARS)
+  hashes.isNamed = origin.isNamed
+  const [argument, defaults] = [origin.outline.slice(0, OUTLINE_CHARS), origin.outline.slice(OUTLINE_CHARS)]
+  hashes.outline = argument && digest(argument, ...step).slice(0, OUTLINE_CHARS) + defaults
 }
 
 function sha256(data: string | Uint8Array): string {

@@ -185,7 +185,7 @@ export class Turn {
 
   /** For the host: records the start of the handler, from which its nested calls derive their hashes. */
   begin(state: AttemptStart['state']): void {
-    this.host?.began({ state })
+    this.host?.began({ state, beganMs: Date.now() })
   }
 
   /** For the host: aborts `signal`. */

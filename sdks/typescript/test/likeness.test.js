@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs'
 import { test } from 'node:test'
 import { actor, opaque, Stateless } from '../dist/index.js'
 import { fromText } from '../dist/json.js'
-import { masked, reduced } from '../dist/likeness.js'
+import { masked, reduced, untimed } from '../dist/likeness.js'
 import { encodePayload } from '../dist/payloads.js'
 import { TestActor } from '../dist/testing.js'
 
@@ -14,6 +14,7 @@ test('arguments are reduced as in the Python SDK', () => {
     const argument = encodePayload(vector.argument)
     assert.equal(reduced(argument), vector.reduced)
     assert.equal(masked(argument), vector.masked)
+    assert.equal(untimed(vector.reduced, 1_800_000_000_000, 1_800_000_005_000), vector.untimed)
   }
 })
 
@@ -36,6 +37,8 @@ test('calls with different timestamps have different likenesses', async () => {
   assert.notEqual(first[0], second[0])
   assert.notEqual(first[8], second[8])
   assert.equal(first[8].length, 16)
+  assert.equal(first[11].length, 16)
+  assert.equal(first[11], second[11])
 })
 
 test('the basis of a stateful call has the state at the start of its turn', async () => {

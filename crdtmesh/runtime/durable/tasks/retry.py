@@ -14,7 +14,9 @@ from crdtmesh.runtime.errors import TRANSIENT, ErrorCode, Outcome
 from crdtmesh.runtime.kernel.expiring_work import is_expiry
 from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.refusals import is_rights_unreachable, refusal_value
+from crdtmesh.runtime.turns.deduplication.retried_requests import is_ambiguous
 from crdtmesh.runtime.turns.deduplication.waiting_routes import Wait, is_unreadable, wait_in
+from crdtmesh.runtime.turns.replies.waiting_turns import LACKED_HOST
 
 MS_NS: Final = 1_000_000
 
@@ -125,11 +127,12 @@ def decide(
     if is_transient(failure):
         delay_ms = defaults.no_host_ms if failure.code is ErrorCode.NO_HOST else TRANSIENT_DELAY_MS
         return Retry(delay_ms * MS_NS, attempts)
-    # The second case is a route that no attempt can repeat.
-    if is_expiry(failure) or (failure.code is ErrorCode.INVALID_REQUEST and failure.is_final):
+    # The last case is a route that no attempt can repeat.
+    if is_expiry(failure) or is_ambiguous(failure) or (failure.code is ErrorCode.INVALID_REQUEST and failure.is_final):
         return None
     policy = declared or defaults.policy
-    if failure.outcome is Outcome.UNKNOWN and failure.code in defaults.interruptions:
+    is_interrupted = failure.outcome is Outcome.UNKNOWN and failure.code in defaults.interruptions
+    if is_interrupted or LACKED_HOST in failure.message:
         limit = max(policy.attempts, defaults.policy.attempts)
     elif policy.retries_unreachable and is_rights_unreachable(failure):
         limit = policy.attempts  # only on request, because each attempt runs the whole handler again

@@ -1,10 +1,15 @@
 """Connects a nested call with the turn that waits for it."""
 
+from typing import Final
+
 from crdtmesh.common.call_metadata import WAITING_METADATA
 from crdtmesh.common.nested_calls import JOB_TURN_PREFIX
 from crdtmesh.runtime.kernel.kernel import Kernel
 from crdtmesh.runtime.messages import CallExtra, CallFailure
 from crdtmesh.runtime.records.records import Turn
+
+LACKED_HOST: Final = "(a nested call found no host) "
+"""Precedes the error of a handler whose nested call has waited for a host unsuccessfully. That is an interruption."""
 
 
 def waiting_turn(kernel: Kernel, waiting: str) -> Turn | None:

@@ -2,13 +2,16 @@
 
 import pytest
 
-from crdtmesh.common.call_metadata import CALL_ID_METADATA, FAILURE_METADATA
+from crdtmesh.common.call_metadata import CALL_ID_METADATA, EXPIRES_METADATA, FAILURE_METADATA
 from crdtmesh.common.retry_policy import RetryPolicy
 from crdtmesh.crdts.core.values import VALUE_SIZE_BYTES_MAX
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.durable.calls.scheduled_calls import ScheduledCalls
 from crdtmesh.runtime.durable.delivery import dead_letters
 from crdtmesh.runtime.durable.delivery.dead_letters import RETENTION_MS
+from crdtmesh.runtime.errors import ErrorCode
+from crdtmesh.runtime.kernel import failing_actions
+from crdtmesh.runtime.kernel.failing_actions import FailingActions
 from crdtmesh.runtime.messages import CallExtra, turn_failure
 from crdtmesh.runtime.state.durable_calls import CallDetails, CallKind, stored_call
 from tests.unit.crdtmesh.runtime.durable.messages.durable_messages_helpers import SHOP, keeping, listening, publish
@@ -100,20 +103,42 @@ def test_retried_dead_letter_runs_again() -> None:
 def test_dead_letters_survive_a_restart_and_expire_after_a_week() -> None:
     node = Node()
     failing(node, node.connect())
-    assert 1 == len(list(dead_letters.DeadLetters(node.replica)))
+    assert 1 == len(list(dead_letters.DeadLetters(node.replica, FailingActions())))
     node.advance(RETENTION_MS)
     assert [] == list(node.runtime.dead_letters)
-    assert [] == list(dead_letters.DeadLetters(node.replica))
+    assert [] == list(dead_letters.DeadLetters(node.replica, FailingActions()))
 
 
 @pytest.mark.stand_in
-def test_oldest_dead_letter_is_dropped_at_the_limit(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_only_expiring_work_of_the_action_with_most_dead_letters_is_dropped_at_the_limit(monkeypatch) -> None:
+    monkeypatch.setattr(dead_letters, "COUNT_MAX", 4)
+    node = Node()
+    host = node.connect()
+    failing(node, host, b"payment")
+    for action, payload in [("echo", b"command"), ("fail", b"1"), ("fail", b"2"), ("fail", b"3"), ("fail", b"4")]:
+        extra = CallExtra({EXPIRES_METADATA: "1000"}, None, scheduled_ms=node.wall_ms + 100)
+        node.reply(node.call(ECHO, action, payload, extra=extra))
+        node.advance(60_000)
+        host.answer([], [(turn.number, "it broke", ErrorCode.HANDLER_ERROR) for turn in host.take()])
+    assert [b"4", b"3", b"command", b"payment"] == [found.call.payload for found in node.runtime.dead_letters]
+
+
+@pytest.mark.stand_in
+def test_action_with_too_many_dead_letters_keeps_them_and_refuses_new_work(monkeypatch) -> None:
     monkeypatch.setattr(dead_letters, "COUNT_MAX", 2)
+    monkeypatch.setattr(failing_actions, "DEAD_LETTERS_MAX", 3)
     node = Node()
     host = node.connect()
     for payload in (b"one", b"two", b"three"):
         failing(node, host, payload)
-    assert [b"three", b"two"] == [found.call.payload for found in node.runtime.dead_letters]
+    extra = CallExtra({}, None, scheduled_ms=node.wall_ms + 100)
+
+    assert ErrorCode.LIMIT_REACHED == node.failure(node.call(ECHO, "fail", extra=extra)).code
+    failing(node, host, b"four")
+    assert [b"three", b"two", b"one"] == [found.call.payload for found in node.runtime.dead_letters]
+    node.reply(node.call(ECHO, "echo", extra=extra))
+    node.runtime.dead_letters.drop(node.runtime.dead_letters.keys()[0], wall_ms=node.wall_ms)
+    node.reply(node.call(ECHO, "fail", extra=extra))
 
 
 def test_dead_letter_keeps_the_details_of_its_call() -> None:

@@ -406,3 +406,23 @@ def test_call_whose_route_has_no_host_waits_beyond_the_deduplication_window() ->
     assert sales == shop.office.booked()
     assert 0 == shop.dead_letters()
     assert 1 == shop.pending()
+
+
+def test_restored_call_that_may_have_been_confirmed_becomes_a_dead_letter_and_later_ones_are_booked() -> None:
+    shop = Shop(Office())
+    first = sell_slowly(shop, 1)
+    confirmed = shop.sell()
+    backup = copy.deepcopy(shop["a"].image)
+    shop.work(1)
+    lost = sell_slowly(shop, 1)
+    shop.office.forget_operation_ids()
+
+    shop["a"].image = backup
+    shop.crash("a")
+    node = shop["a"]
+    node.runtime.startup.note_restore(node.replica.clock_bound_ms)
+    node.reply(node.call(LEDGER, "add", b"overdue", extra=CallExtra({}, None, scheduled_ms=node.wall_ms - 60_000)))
+    shop.work(7)
+
+    assert [*first, *confirmed, *lost, "overdue"] == shop.office.booked()
+    assert confirmed == [letter.call.payload.decode() for letter in node.runtime.dead_letters]
