@@ -1,20 +1,16 @@
 """Finds the writes that no other node is known to have, which would be lost with this node's disk.
 
 A node answers for the replication events of its own runs, and of the runs of former members. Each other event is on the
-disk of the member that wrote it. Anti-entropy reports which events a peer has. Those reports are only in memory, so a
-stopping node stores which members have each of its runs. A stored member counts only until its next link, because it
-may return with another disk. After a crash, the last run's writes count as unsent until a peer reports them again.
+disk of the member that wrote it. Anti-entropy reports which events a peer has. Those reports are only in memory, and a
+peer may have lost its disk since, so they never suffice for `leave`.
 """
 
 from __future__ import annotations
 
-import contextlib
-import json
-from collections.abc import Callable, Collection, Iterator
-from typing import Final, NamedTuple
+from collections.abc import Callable, Collection
+from typing import Final
 
 from crdtmesh.crdts.core.context import CausalContext
-from crdtmesh.persistence.node_files import RUN_HOLDERS, NodeFiles
 from crdtmesh.replication.ended_runs.claims import read_claims
 from crdtmesh.replication.levels import FOUNDED_KEY, MESH_SYSTEM, NON_VOTERS_KEY, VOTERS_PREFIX
 from crdtmesh.replication.outputs import EntryKey
@@ -39,14 +35,6 @@ _BOOKKEEPING: Final = (
 )
 
 
-class _Run(NamedTuple):
-    """How many writes of one run no member is known to have, and the members that have the others."""
-
-    replica_id: bytes
-    unsent: int
-    holders: Collection[str]
-
-
 class UnsentWrites:
     """The writes that only this node is known to have.
 
@@ -58,18 +46,11 @@ class UnsentWrites:
         leaving: the members that are leaving at the same time as this node. Their copies do not count.
     """
 
-    def __init__(
-        self, replica: Replica, files: NodeFiles, known: Callable[[], Collection[str]], awaits_mesh: Callable[[], bool]
-    ) -> None:
+    def __init__(self, replica: Replica, known: Callable[[], Collection[str]], awaits_mesh: Callable[[], bool]) -> None:
         self._replica = replica
-        self._files = files
         self._known = known
         self._awaits_mesh = awaits_mesh
         self.leaving: set[str] = set()
-        self._stored: dict[str, list[str]] = {}
-        with contextlib.suppress(OSError, ValueError, TypeError, AttributeError):  # all runs then count as unsent
-            stored = json.loads(files.read(RUN_HOLDERS) or b"{}")
-            self._stored = {run: [*map(str, names)] for run, names in stored.items()}
 
     def others(self) -> list[str]:
         """Returns the other members that stay, and the nodes that are joining."""
@@ -81,40 +62,18 @@ class UnsentWrites:
 
     def count(self) -> int:
         """Returns the number of unsent writes. It is 0 for a cluster's last member, which has nobody to send to."""
-        return sum(run.unsent for run in self._runs())
-
-    def store(self, complete: Collection[str] = ()) -> None:
-        """Records who has each run, for the next start. Call it once the node takes no more writes.
-
-        Args:
-            complete: peers that have just confirmed all of this node's events.
-        """
-        holders = {
-            run.replica_id.hex(): sorted(complete)[:1] if run.unsent else sorted(run.holders)
-            for run in self._runs()
-            if complete or not run.unsent
-        }
-        holders = {run: names for run, names in holders.items() if names}
-        if holders or self._stored:
-            with contextlib.suppress(OSError):
-                self._files.write(RUN_HOLDERS, json.dumps(holders).encode(), wait=False)
-
-    def _runs(self) -> Iterator[_Run]:
         others = self.others()
         if not others and (self.leaving or not self._awaits_mesh()):
-            return
+            return 0
         succession = self._replica.succession
         runs = set(succession.own_runs())
         for claim in read_claims(succession.systems).values():
             if claim.node not in others:
                 runs.update((claim.run, *claim.settled, *claim.recent))
-        unlinked = {name for name in others if not self._replica.trimmer.was_linked(name)}
-        for run in sorted(runs):
-            stored = self._stored.get(run.hex())
-            yield _Run(run, 0, stored) if stored and unlinked.issuperset(stored) else self._compare(run, others)
+        return sum(self._count_in(run, others) for run in sorted(runs))
 
-    def _compare(self, run: bytes, others: Collection[str]) -> _Run:
-        unsent, holders = 0, set()
+    def _count_in(self, run: bytes, others: Collection[str]) -> int:
+        unsent = 0
         for shard in self._replica.succession.systems:
             index = shard.table.find(run)
             if index is None:
@@ -123,12 +82,9 @@ class UnsentWrites:
             for peer in others:
                 if not dots:
                     break
-                rest = self._replica.trimmer.unreported(peer, shard, dots)
-                if len(rest) < len(dots):
-                    holders.add(peer)
-                dots = rest
+                dots = self._replica.trimmer.unreported(peer, shard, dots)
             unsent += len(dots) - _count_bookkeeping(shard, dots)
-        return _Run(run, unsent, holders)
+        return unsent
 
 
 def _count_bookkeeping(shard: Shard, dots: CausalContext) -> int:

@@ -214,6 +214,10 @@ mesh.not_founded mesh.not_joined
     A new node could not bootstrap a mesh, or could not join the mesh that it found.
   > Check the disk, and start the node again.
 
+mesh.apart
+    `peer` belongs to another cluster of this name. Both have single-writer state, so their nodes do not link.
+  > Stop all nodes of one cluster, back them up, and start them empty. Copy what you need with `state restore`.
+
 voters.not_changed
     The node could not add itself to the voter list, or remove itself from it.
   > The node retries. If that fails, look for `storage.failed`.

@@ -71,6 +71,7 @@ class Gauges(NamedTuple):
         nodes: number of this mesh's nodes, by state. Unlike `members`, it excludes Serf agents.
         work: the durable work of the whole mesh.
         is_application_down: the actors of `--actors` or `--host-command` were refused, or are not running.
+        apart_peers: number of present nodes of another cluster with this name, whose links are refused.
         vanished_hosts: number of hosts that vanished without leaving, and that `status` still warns about.
         remotes: the systems of other meshes.
         stranded_rights: the rights that former members hold in all bounded counters.
@@ -100,6 +101,7 @@ class Gauges(NamedTuple):
     hung_handlers: int = 0
     silent_hosts: int = 0
     vanished_hosts: int = 0
+    apart_peers: int = 0
     standings: Mapping[str, bool] = frozendict()
     missing_events: int = 0
 
@@ -325,6 +327,11 @@ def _gauge_families(gauges: Gauges) -> Iterator[Metric]:
         "crdtmesh_vanished_hosts",
         "Hosts that vanished without leaving in the last day, and whose actors have not registered here again.",
         gauges.vanished_hosts,
+    )
+    yield GaugeMetricFamily(
+        "crdtmesh_apart_peers",
+        "Present nodes of another cluster with this name, from which this cluster stays apart.",
+        gauges.apart_peers,
     )
     yield GaugeMetricFamily(
         "crdtmesh_loop_stall_worst_seconds", "Longest stall of the event loop.", gauges.stall_worst_s

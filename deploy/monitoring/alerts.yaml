@@ -12,6 +12,11 @@ groups:
         for: 5m
         annotations:
           summary: "{{ $labels.instance }} takes no calls: it starts, drains, lacks a host of its own, or its disk refused a write."
+      - alert: CrdtmeshClustersApart
+        expr: crdtmesh_apart_peers > 0
+        for: 1m
+        annotations:
+          summary: "{{ $labels.instance }} has met another cluster of its name. Each answers from its own state."
       - alert: CrdtmeshHostVanished
         expr: crdtmesh_vanished_hosts > 0
         for: 5m

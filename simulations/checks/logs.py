@@ -10,7 +10,7 @@ LOGGERS: Final = ("crdtmesh", "gossip")
 EXPLAINED: Final = frozenset(
     {
         *("storage.failed", "voters.not_changed", "directory.not_announced", "member.name_conflict"),
-        *("mesh.not_founded", "mesh.not_joined"),
+        *("mesh.not_founded", "mesh.not_joined", "mesh.apart"),
     }
 )
 """Logged errors that injected faults can cause."""

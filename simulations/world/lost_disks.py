@@ -47,6 +47,15 @@ class LostDisks:
             self._is_sampling = True
             self._scheduler.after(SAMPLE_NS, self._check_for_second_mesh)
 
+    def second_mesh(self) -> list[str]:
+        """Returns the nodes of a mesh that was formed on empty disks, if it stays apart from the original one."""
+        nodes = self._nodes()
+        kept = sorted(self._original.intersection(nodes) - {name for name, _ in self._history.wipes})
+        if not kept or not any(node.apart_peers for node in nodes.values()):
+            return []
+        origin = nodes[kept[0]].replica.bootstrap.origin
+        return sorted(name for name, node in nodes.items() if node.replica.bootstrap.origin != origin)
+
     def _check_for_second_mesh(self) -> None:
         """Records if nodes that have lost their disks form a second mesh, without a node that has the data."""
         wiped = {name for name, _ in self._history.wipes}

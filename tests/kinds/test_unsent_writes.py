@@ -7,7 +7,7 @@ import pytest
 
 from crdtmesh.node import handover
 from crdtmesh.node.node import Node
-from crdtmesh.sdk import System, timer
+from crdtmesh.sdk import CallError, System, timer
 from crdtmesh.sdk.errors import InvalidRequest
 from tests.applications.machines import simulate
 from tests.kinds.shop import shop
@@ -76,7 +76,7 @@ def test_isolated_node_refuses_to_leave_until_a_peer_has_its_writes(write, votes
 
 @pytest.mark.long
 @pytest.mark.parametrize("restarts", [False, True])
-def test_isolated_node_leaves_if_its_peers_have_all_its_writes(restarts, warned):
+def test_isolated_node_refuses_to_leave_although_its_peers_once_had_all_its_writes(restarts):
     async def scenario(cluster):
         await WRITES["entry"](cluster.client("n3"))
         await cluster.wait(30)
@@ -84,9 +84,11 @@ def test_isolated_node_leaves_if_its_peers_have_all_its_writes(restarts, warned)
         await cluster.wait(200)
         if restarts:
             await restart(cluster, "n3")
+        with pytest.raises(InvalidRequest, match=r"keeps serving.*n1, n2.*--force"):
+            await leave(cluster, "n3")
+        await cluster.recover()
+        await cluster.until(lambda: cluster.is_linked("n3"))
         await leave(cluster, "n3")
-        await cluster.retire("n3")
-        assert 0 == warned()
 
     simulate(scenario, system)
 
@@ -183,7 +185,7 @@ def test_isolated_nodes_that_leave_at_once_do_not_rely_on_each_other():
 
 
 @pytest.mark.long
-def test_stored_confirmation_does_not_count_once_the_peer_has_returned_with_an_empty_disk():
+def test_earlier_confirmation_does_not_count_once_the_peer_has_returned_with_an_empty_disk():
     async def scenario(cluster):
         await restart(cluster, "n2", votes=False)
         await cluster.store("n1", 1, "shop")
@@ -223,7 +225,7 @@ def test_new_node_that_has_never_reached_its_cluster_refuses_to_leave_with_write
     simulate(scenario, system, nodes=1, spare=1)
 
 
-def test_due_times_of_timers_do_not_keep_an_isolated_node_from_leaving():
+def test_due_times_of_timers_are_no_unsent_writes_but_an_isolated_node_may_have_a_last_copy():
     ticking = System("ticking")
 
     @ticking.actor("clock")
@@ -236,7 +238,8 @@ def test_due_times_of_timers_do_not_keep_an_isolated_node_from_leaving():
         await cluster.wait(30)
         cluster.partition("n3")
         await cluster.wait(50)
-        await leave(cluster, "n3")
+        with pytest.raises(InvalidRequest, match="may have the last copy"):
+            await leave(cluster, "n3")
 
     simulate(scenario, ticking)
 
@@ -292,3 +295,30 @@ def test_last_contact_with_an_absent_member_does_not_move_while_this_machine_is_
         assert pytest.approx(stopped_ms, abs=10_000) == absent.heard_at_ms
 
     simulate(scenario, system, nodes=2)
+
+
+def test_sync_says_when_a_member_stopped():
+    async def scenario(cluster):
+        await cluster.retire("n2")
+        await cluster.wait(2)
+        with pytest.raises(CallError, match=r"n2 was last heard at \d{4}-.*, when it stopped"):
+            await cluster.client("n1").sync(timeout=2)
+
+    simulate(scenario, system, nodes=2)
+
+
+@pytest.mark.long
+def test_sync_and_status_count_a_node_that_never_finished_its_join():
+    async def scenario(cluster):
+        await cluster.store("n1", 1, "shop")
+        cluster.limit_links(20_000)
+        cluster.add("n2")
+        await cluster.wait(5)
+        cluster.partition("n2")
+        await cluster.wait(40)
+        client = cluster.client("n1")
+        assert ["n2"] == [member.name for member in (await client.status()).absent]
+        with pytest.raises(CallError, match="n2 was last heard"):
+            await client.sync(timeout=2)
+
+    simulate(scenario, system, nodes=1, spare=1)

@@ -12,7 +12,8 @@ Invariants:
 - Without a partition, a mesh that has replied to a caller never yields.
 - When no step remains, all nodes belong to one mesh and count toward quorum.
 
-One case that would violate them is excluded: two new, uninvited nodes find each other but not the existing mesh.
+Two new, uninvited nodes may find each other but not the existing mesh. One scenario starts after that, with two meshes
+that have both replied to a caller. They must keep their histories, and never become one.
 """
 
 import argparse
@@ -29,6 +30,7 @@ RULES: Final = {
     "over": "its writes in flight are aborted",
     "invited": "a node that was invited founds no mesh, and joins only that of the one that invited it",
     "look": "a new node looks for others first; of several new ones the first by name founds the mesh",
+    "origin": "two meshes of several nodes that have both decided a value share no state, not even through a new node",
 }
 """What can be left out, to see what goes wrong then."""
 
@@ -36,7 +38,8 @@ RULES: Final = {
 class Scenario(NamedTuple):
     """The nodes, the writers in ballot order, the initial voters, and which of them confirmed the first letter.
 
-    Nodes that the first voter `invited` may have run alone before. With `is_cut`, discovery may find no peer.
+    Nodes that the first voter `invited` may have run alone before. With `is_cut`, discovery may find no peer. The
+    `rivals` are the voters of a second mesh, which have all confirmed the second letter.
     """
 
     nodes: int
@@ -45,6 +48,7 @@ class Scenario(NamedTuple):
     confirmed: tuple[int, ...] = ()
     invited: tuple[int, ...] = ()
     is_cut: bool = True
+    rivals: tuple[int, ...] = ()
 
 
 class Node(NamedTuple):
@@ -92,6 +96,7 @@ SCENARIOS: Final = {
     "one is added": Scenario(4, ((0, "a"), (3, "b")), voters=(0, 1, 2), confirmed=(0, 1)),
     "one joins one": Scenario(2, ((0, "a"), (1, "b"), (0, "c")), voters=(0,), confirmed=(0,)),
     "two are invited": Scenario(3, ((0, "a"), (1, "b"), (2, "c")), voters=(0,), confirmed=(0,), invited=(1, 2)),
+    "two clusters": Scenario(5, ((0, "a"), (2, "b"), (4, "c")), voters=(0, 1), confirmed=(0, 1), rivals=(2, 3)),
     "three alone": Scenario(3, ((0, "a"), (1, "b"))),
 }
 
@@ -103,6 +108,7 @@ SHOWN_BY: Final = {
     "over": "two are invited",
     "invited": "two are invited",
     "look": "started together",
+    "origin": "two clusters",
 }
 """The scenario that goes wrong without each rule."""
 
@@ -152,7 +158,11 @@ class Model:
         if scenario.confirmed:
             told[1] = scenario.writers[0][1]
             writes[0], made[0] = Write(stage=2), (told[1], 0)
-        return State(tuple(nodes), tuple(writes), tuple(made), tuple(told), min(1, voters))
+        for number in scenario.rivals:
+            nodes[number] = Node(2, sum(1 << rival for rival in scenario.rivals), counts=True, has=2, promised=2)
+            told[2] = scenario.writers[1][1]
+            writes[1], made[1] = Write(stage=2), (told[2], 0)
+        return State(tuple(nodes), tuple(writes), tuple(made), tuple(told), min(1, voters) + bool(scenario.rivals))
 
     def steps(self, state: State) -> Iterator[tuple[str, State]]:
         """Yields every possible next step."""
@@ -220,7 +230,8 @@ class Model:
         with the peer.
         """
         for place, other in enumerate(state.nodes):
-            is_linked = other.mesh == node.mesh or self.without == "apart"
+            are_several = self.rank(node) == self.rank(other) == 0
+            is_linked = other.mesh == node.mesh or self.without == "apart" or (are_several and self.without == "origin")
             if place == number or not (node.mesh and other.mesh and is_linked):
                 continue
             for write in places(standing(other.has, state.made)[0] & ~node.has) if node.counts else ():
@@ -321,7 +332,8 @@ class Model:
             is_there = any(node.counts for node in members) or (mesh == 1 and bool(self.scenario.confirmed))
             if is_there and not value.startswith(told) and not state.fault:
                 return f"callers of mesh {mesh} were told {told}, and there stands {value or 'nothing'}"
-        if is_over and not (all(node.counts for node in state.nodes) and len({node.mesh for node in state.nodes}) == 1):
+        meshes = len({node.mesh for node in state.nodes})
+        if is_over and not (all(node.counts for node in state.nodes) and meshes == 1 + bool(self.scenario.rivals)):
             return "nothing is left to happen, and not all are of one mesh, and count"
         return state.fault
 

@@ -7,6 +7,7 @@ from simulations.tasks import failovers
 STORIES = (
     failovers.actor_moves_after_a_crash,
     failovers.actor_moves_fast_in_a_silent_partition,
+    failovers.calls_pass_a_missing_link,
     failovers.distant_owner_pauses_with_fast_failover,
     failovers.job_restarts_after_a_crash,
     failovers.last_linked_peer_follows_the_majority,

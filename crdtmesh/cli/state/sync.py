@@ -66,4 +66,5 @@ def _state(member: Member) -> str:
     if member.linked:
         return "connected, and has yet to deliver its writes"
     heard = f"last heard at {local_time(member.heard_at_ms)}" if member.heard_at_ms else "no contact recorded"
-    return f"{heard}, and may have unsent writes"
+    stopped = ", when it stopped" if member.heard_at_ms and member.state == "left" else ""
+    return f"{heard}{stopped}, and may have unsent writes"

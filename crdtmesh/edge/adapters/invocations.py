@@ -72,9 +72,9 @@ def invocation_from(
     name = request.actor.id
     system = name.system or request.system.name or system
     parent, register_ref = name.parent, request.register_ref
-    scheduled_ms = request.scheduled_to
+    scheduled_ms, delay_ms = request.scheduled_to, 0
     if NO_DELAY < scheduled_ms < RELATIVE_MS_MAX:
-        scheduled_ms += wall_ms
+        scheduled_ms, delay_ms = scheduled_ms + wall_ms, scheduled_ms
     caller = request.caller if request.HasField("caller") else None
     metadata = request.metadata
     if scheduled_ms <= 0 and EXPIRES_METADATA in metadata:
@@ -88,6 +88,7 @@ def invocation_from(
         metadata=dict(metadata.items()) if metadata else _NO_METADATA,
         scheduled_ms=max(0, scheduled_ms),
         templates=templates_of(register_ref, parent) if register_ref or (parent and not is_exact) else (),
+        delay_ms=delay_ms,
     )
 
 

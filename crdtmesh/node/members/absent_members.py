@@ -26,7 +26,7 @@ class AbsentMembers:
 
     Args:
         table: returns gossip's member table.
-        enrolled: returns the voters and non-voters that have neither left nor been removed.
+        enrolled: returns the voters, non-voters and joining nodes that have neither left nor been removed.
     """
 
     def __init__(

@@ -24,12 +24,14 @@ class JoinRecord:
         new_sources: the peers whose data it lacks, and that belonged to no mesh with a majority.
         is_complete: it has caught up with a member, or an operator has removed its last source.
         founders: the only voters that it has met, each with the id of its mesh (`BootstrapStatus.first_voter`).
+        origin: the `origins.Claim` of the mesh whose state it is fetching, until its own store says the same.
     """
 
     sources: set[str] = field(default_factory=set)
     new_sources: set[str] = field(default_factory=set)
     is_complete: bool = False
     founders: dict[str, str] = field(default_factory=dict)
+    origin: str = ""
 
     def encoded(self) -> bytes:
         """Returns the contents of the file."""
@@ -56,6 +58,7 @@ class JoinFile:
                 new_sources=set(fields["new_sources"]),
                 is_complete=bool(fields["is_complete"]),
                 founders=dict(fields["founders"]),
+                origin=str(fields.get("origin", "")),
             )
 
     def write(self, data: bytes | None) -> None:

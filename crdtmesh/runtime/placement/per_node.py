@@ -40,6 +40,10 @@ class PerNodeActors:
         """Whether an address is that of one node's instance of a per-node actor."""
         return bool(self.templates) and bool(address.parent) and declared_as(address) in self.templates
 
+    def id_scope(self, address: ActorAddress) -> ActorAddress | None:
+        """Returns the address if it is that of an instance, whose call ids do not clash with those of its siblings."""
+        return address if self.is_instance(address) else None
+
     def is_foreign(self, address: ActorAddress) -> bool:
         """Whether an address is that of another node's instance."""
         return self.is_instance(address) and address.name != self.node

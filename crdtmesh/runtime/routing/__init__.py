@@ -8,7 +8,8 @@ Callers need not know where an actor runs (location transparency, as in Orleans)
 
 Invariants:
 
-- A call travels at most one hop. A peer that cannot run it declines it, and the caller's node places it again.
+- Only the caller's node chooses a call's path, which leads through a voter if a link is missing (`relays`). A peer that
+  cannot run the call declines it, and the caller's node places it again.
 - A handler's call is placed again only if it has certainly not run. If it is lost with a link or a host, its outcome is
   `unknown`.
 - Each queue has a size limit or a deadline.

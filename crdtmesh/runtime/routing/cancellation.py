@@ -29,7 +29,6 @@ class CallCancellation:
 
     Args:
         absence_note: returns the text that names the missing voters, if an actor waits for them.
-        link_note: returns the text that names the owner of a call's actor, if there is no link to it.
     """
 
     def __init__(
@@ -42,7 +41,6 @@ class CallCancellation:
         *,
         remote_calls: RemoteCalls,
         absence_note: Callable[[ActorAddress], str],
-        link_note: Callable[[Turn], str],
     ) -> None:
         self._kernel = kernel
         self._live = kernel.live
@@ -53,7 +51,6 @@ class CallCancellation:
         self._remote_calls = remote_calls
         self._lifecycle = lifecycle
         self._absence_note = absence_note
-        self._link_note = link_note
         self._unblocked: list[Activation] = []
 
     def expire(self, *, now_ns: int) -> None:
@@ -106,7 +103,7 @@ class CallCancellation:
             return RIGHTS_AWAITED
         message = "the deadline passed before the call reached a host"
         if turn.place_until_ns and turn.activation is None:
-            message += "; no host of its actor was reachable" + self._link_note(turn)
+            message += "; no host of its actor was reachable"
         return message
 
     def detach_one_way(self, caller: Caller) -> None:

@@ -65,10 +65,6 @@ class Trimmer:
         if len(self._seen) > 2 * PEERS_MAX:
             self._seen = {peer: True for peer, is_up in self._seen.items() if is_up}
 
-    def was_linked(self, peer: str) -> bool:
-        """Whether a peer has had a link since this process started."""
-        return peer in self._seen
-
     def reported(self, peer: str, shard: Shard, applied: CausalContext) -> None:
         """Records which events of a shard a peer has applied. `applied` is kept by reference, so it must not change."""
         self._reports.setdefault((shard.system, shard.number), {})[peer] = applied

@@ -180,7 +180,7 @@ class CallQueue:
             if call is None:
                 continue
             due_ms = due_time_of(key)
-            if due_ms > now_ms:  # it was queued too early, by a wrong clock that has since been corrected
+            if due_ms > now_ms and key not in self._kernel.delays.ended:  # a wrong clock has queued it too early
                 self.remove(key)
                 self._calls.schedule_call(due_ms, key)
             elif only_own and not self._is_own(key):

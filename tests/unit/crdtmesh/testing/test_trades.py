@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from crdtmesh.sdk import CallTimeout, Context, System, action, listens
+from crdtmesh.sdk import Context, System, action, listens
 from crdtmesh.testing import simulated
 
 pytestmark = pytest.mark.slow
@@ -65,7 +65,7 @@ def test_guard_keeps_a_deleted_instance_gone(late, is_guarded):
 
 
 @pytest.mark.long
-def test_timeout_names_the_missing_link_and_a_node_that_all_reach_serves_the_actor():
+def test_actor_stays_beyond_a_missing_link_and_moves_with_its_hosts():
     @simulated(shop(), seeds=[1])
     async def scenario(cluster):
         def arm_at(node):
@@ -78,11 +78,7 @@ def test_timeout_names_the_missing_link_and_a_node_that_all_reach_serves_the_act
         simulation.tell_fault(f"the link between {till} and {owner} fails")
         simulation.network.cut([path, path[::-1]])
         await cluster.advance(30)
-        with pytest.raises(
-            CallTimeout, match=f"owner is node {owner}, and the link between {till} and {owner}"
-        ) as late:
-            await arm_at(till)
-        assert "not_applied" == late.value.outcome
+        assert owner == await arm_at(till)
         assert owner == await arm_at(office)
 
         for node in (till, owner):

@@ -130,5 +130,5 @@ def test_fast_clock_does_not_age_records_at_a_node_without_a_majority():
     for _ in range(120):
         node.advance(1_000)  # no message is delivered
     kernel = node.runtime.at(node.now_ns, node.wall_ms)._kernel
-    assert node.wall_ms == kernel.agreed_ms
+    assert abs(true_ms - kernel.agreed_ms) < 2_000, "the last readings of the voters have shown the error"
     assert abs(true_ms - kernel.removal_ms) < 2_000
