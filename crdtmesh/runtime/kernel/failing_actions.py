@@ -20,7 +20,7 @@ class FailingActions:
         self.counts: Final[Counter[tuple[ActorAddress, str]]] = Counter()
 
     def refusal(self, actor: ActorAddress, action: str) -> str | None:
-        """Returns why an action takes no new durable call or job; None if it does."""
+        """Returns why an action takes no new durable call, message or job; None if it does."""
         if not self.counts or self.counts[declared_as(actor), action] < DEAD_LETTERS_MAX:
             return None
         return (

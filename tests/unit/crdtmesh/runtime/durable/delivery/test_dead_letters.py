@@ -162,3 +162,19 @@ def test_result_that_is_too_large_for_the_reply_action_is_reported_as_a_failure(
     assert "too large" in extra.metadata[FAILURE_METADATA]
     node.advance(60_000)
     assert [] == bills.take()
+
+
+@pytest.mark.stand_in
+def test_subscriber_with_too_many_dead_letters_refuses_new_messages(monkeypatch):
+    monkeypatch.setattr(failing_actions, "DEAD_LETTERS_MAX", 1)
+    node = keeping()
+    shop, bills = node.connect(*SHOP), node.connect(listening())
+    node.reply(publish(node, shop, b"one"))
+    for _ in range(9):
+        node.advance(130_000)
+        bills.answer([], [(turn.number, "it broke", ErrorCode.HANDLER_ERROR) for turn in bills.take()])
+    (letter,) = node.runtime.dead_letters
+
+    assert ErrorCode.LIMIT_REACHED == node.failure(publish(node, shop, b"two")).code
+    node.runtime.dead_letters.drop(letter.key, wall_ms=node.wall_ms)
+    node.reply(publish(node, shop, b"three"))
