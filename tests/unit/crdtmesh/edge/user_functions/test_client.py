@@ -104,29 +104,34 @@ async def test_response_is_returned_as_it_was_sent(peer: Peer, data: bytes, expe
 
 @pytest.mark.parametrize("is_split", [False, True])
 @pytest.mark.parametrize(
-    ("data", "closes"),
+    "data",
     [
-        (b"SSH-2.0-OpenSSH\r\n\r\n", False),
-        (OK + b"Content-Length: -1\r\n\r\n", False),
-        (OK + b"Content-Length: 2\r\nContent-Length: 3\r\n\r\nhi", False),
-        (OK + b"X: " + b"x" * 20_000 + b"\r\n\r\n", False),
-        (CHUNKED + b"-1\r\n", False),
-        (OK + b"Content-Length: 1001\r\n\r\n", False),
-        (sized(b"x" * 1_001), False),
-        (CHUNKED + (b"1f4\r\n" + b"x" * 500 + b"\r\n") * 3, False),
-        (OK + b"\r\n" + b"x" * 1_001, False),
-        (sized(b"hello")[:-1], True),
-        (CHUNKED + b"3\r\nabc\r\n", True),
+        b"SSH-2.0-OpenSSH\r\n\r\n",
+        OK + b"Content-Length: -1\r\n\r\n",
+        OK + b"Content-Length: 2\r\nContent-Length: 3\r\n\r\nhi",
+        OK + b"X: " + b"x" * 20_000 + b"\r\n\r\n",
+        CHUNKED + b"-1\r\n",
+        OK + b"Content-Length: 1001\r\n\r\n",
+        sized(b"x" * 1_001),
+        CHUNKED + (b"1f4\r\n" + b"x" * 500 + b"\r\n") * 3,
+        OK + b"\r\n" + b"x" * 1_001,
     ],
     ids=lambda value: repr(value)[:70],
 )
 async def test_invalid_or_oversized_response_is_refused(
-    peer: Peer, monkeypatch: pytest.MonkeyPatch, data: bytes, closes: bool, is_split: bool
+    peer: Peer, monkeypatch: pytest.MonkeyPatch, data: bytes, is_split: bool
 ) -> None:
     monkeypatch.setattr(client, "ANSWER_SIZE_BYTES_MAX", 1_000)
 
     with pytest.raises(MalformedAnswer):
-        await peer.answer(*pieces_of(data, is_split), closes=closes)
+        await peer.answer(*pieces_of(data, is_split), closes=False)
+
+
+@pytest.mark.parametrize("is_split", [False, True])
+@pytest.mark.parametrize("data", [sized(b"hello")[:-1], CHUNKED + b"3\r\nabc\r\n"], ids=["sized", "chunked"])
+async def test_response_that_ends_within_its_body_is_no_answer(peer: Peer, data: bytes, is_split: bool) -> None:
+    with pytest.raises(NoAnswer):
+        await peer.answer(*pieces_of(data, is_split), closes=True)
 
 
 async def test_request_is_not_repeated_if_a_reused_connection_ends(peer: Peer, monkeypatch: pytest.MonkeyPatch) -> None:
