@@ -12,7 +12,7 @@ from google.protobuf.descriptor_pool import DescriptorPool
 
 from crdtmesh.common.sqlite_names import QUOTES_HINT
 from crdtmesh.common.sqlite_values import TOKEN, only_reads, quoted
-from crdtmesh.edge.views import dialect
+from crdtmesh.edge.views import dialect, json_times
 from crdtmesh.edge.views.schema import LIMIT_PARAMETER, OFFSET_PARAMETER, Table, TableSpec, ViewSpec, snake_case
 from crdtmesh.errors import ConfigError
 from crdtmesh.runtime.definition import Kind
@@ -125,6 +125,10 @@ def _view(database: sqlite3.Connection, tables: Sequence[TableSpec], method: Met
         raise invalid(f"its query has the parameter :{missing[0]}, but {method.input_type.full_name} has no such field")
     if problem := dialect.mismatch(sql, _kinds(method, [table for table in tables if table.name in read])):
         raise invalid(problem)
+    try:
+        sql = json_times.with_collations(sql, _fields(method, [table for table in tables if table.name in read]))
+    except ValueError as error:
+        raise invalid(str(error)) from None
     return ViewSpec(
         *(method.containing_service.name, method.name, method.full_name, sql),
         parameters=tuple((name, fields[name]) for name in names),
@@ -166,6 +170,15 @@ def _kinds(method: MethodDescriptor, tables: Sequence[TableSpec]) -> dict[str, d
         for name, kind in columns.items():
             kinds[name] = kind if kinds.get(name, kind) == kind else dialect.UNKNOWN
     return kinds
+
+
+def _fields(method: MethodDescriptor, tables: Sequence[TableSpec]) -> dict[str, list[FieldDescriptor]]:
+    """Returns the fields of these tables, by the name of their column."""
+    fields: dict[str, list[FieldDescriptor]] = {}
+    for table in tables:
+        for field in method.containing_service.file.pool.FindMessageTypeByName(table.state_type).fields:
+            fields.setdefault(snake_case(field.name), []).append(field)
+    return fields
 
 
 def _without_comments(sql: str) -> str:
