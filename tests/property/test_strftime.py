@@ -137,10 +137,9 @@ def test_query_has_the_rows_and_columns_of_sqlite_with_explicit_casts(tables, co
         "EXISTS (SELECT 1 FROM (SELECT strftime('%m', at) AS m FROM sale) JOIN (SELECT 2 AS m) USING (m))",
     ],
 )
-def test_form_that_cannot_be_converted_warns(tables, condition):
-    (warning,) = queries.prepare(tables, f"SELECT name FROM sale WHERE {condition}").warnings
-
-    assert "CAST" in warning
+def test_form_that_cannot_be_converted_is_refused(tables, condition):
+    with pytest.raises(sqlite3.OperationalError, match="CAST"):
+        queries.prepare(tables, f"SELECT name FROM sale WHERE {condition}")
 
 
 @pytest.mark.parametrize(

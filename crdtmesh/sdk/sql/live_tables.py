@@ -14,7 +14,7 @@ from crdtmesh.common.sqlite_values import distinct, only_reads, quoted
 from crdtmesh.common.state_formats import StateFormat
 from crdtmesh.sdk.sql.comparisons import without_annotations
 from crdtmesh.sdk.sql.declared_actors import DeclaredActor
-from crdtmesh.sdk.sql.queries import MIXED_ZONES, column_hints, needs_numbers, prepare
+from crdtmesh.sdk.sql.queries import column_hints, needs_numbers, prepare
 from crdtmesh.sdk.sql.query_words import Parameters
 from crdtmesh.sdk.sql.tables import Entry, Tables
 
@@ -163,7 +163,7 @@ class _Database:
         self, query: str, parameters: Parameters, cells: Parameters, warnings: list[str] | None
     ) -> list[dict[str, Any]]:
         prepared = prepare(self.tables, query, parameters, cells)
-        self.tables.zones.has_mixed = False
+        self.tables.zones.begin(query, cells)
         self._database.set_authorizer(only_reads)
         try:
             cursor = self._database.execute(prepared.text, cells)
@@ -171,10 +171,9 @@ class _Database:
             rows = [dict(zip(names, row, strict=True)) for row in cursor]
         finally:
             self._database.set_authorizer(None)
+        self.tables.zones.check()
         if warnings is not None:
             warnings += prepared.warnings
-            if self.tables.zones.has_mixed:
-                warnings.append(MIXED_ZONES)
         return rows
 
     def _with_assumed_columns(self, query: str, step: Callable[[], T]) -> T:

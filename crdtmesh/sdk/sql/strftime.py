@@ -89,13 +89,14 @@ class Rewriting:
 
     Attributes:
         before, after: the text to insert before and after tokens, by their position.
-        warnings: about comparisons that may find the wrong rows.
+
+    Raises:
+        sqlite3.OperationalError: a comparison can't be converted, and might find the wrong rows.
     """
 
     def __init__(self, words: Words, values: Mapping[int, Any], columns: Mapping[str, str]) -> None:
         self.before: dict[int, str] = {}
         self.after: dict[int, str] = {}
-        self.warnings: set[str] = set()
         self._words = words
         self._values = values
         self._names = {name: _kind_of_field(kind) for name, kind in columns.items()}
@@ -117,9 +118,9 @@ class Rewriting:
         operand, others = comparison.operand, comparison.others
         kind, kinds = self._kind(operand), [self._kind(other) for other in others]
         if len(self._operands.items(operand)) > 1:  # a row, beside a subquery
-            self._warn_if(kind is _Kind.DERIVED or _Kind.DERIVED in kinds, UNSUPPORTED)
+            _refuse_if(kind is _Kind.DERIVED or _Kind.DERIVED in kinds, UNSUPPORTED)
             return
-        self._warn_if(any({kind, other} == {_Kind.DATE, _Kind.NUMBER} for other in kinds), TEXT_AND_NUMBER)
+        _refuse_if(any({kind, other} == {_Kind.DATE, _Kind.NUMBER} for other in kinds), TEXT_AND_NUMBER)
         if all(self._is_seconds(span) for span in (operand, *others)):
             for span in (operand, *others):
                 self._wrap(span, ["0"])
@@ -141,7 +142,7 @@ class Rewriting:
         results = self._operands.results(query)
         converted = [column for columns in results for column in columns if self._kind(column) in _CONVERTED]
         if len(self._operands.items(operand)) > 1:
-            self._warn_if(kind is _Kind.DERIVED or bool(converted), UNSUPPORTED)
+            _refuse_if(kind is _Kind.DERIVED or bool(converted), UNSUPPORTED)
         elif kind is _Kind.NUMBER:
             for column in converted:
                 self._wrap(column, ["0"])
@@ -150,22 +151,18 @@ class Rewriting:
             # Numbers sort before text, so the least value is a number if any value is.
             self._wrap(operand, [f"(WITH crdtmesh_in (v) AS {source} SELECT min(v) FROM crdtmesh_in)"])  # noqa: S608
         else:  # with a copy of the operand, the subquery would run again for each row
-            self._warn_if(kind is _Kind.UNKNOWN and bool(converted), UNSUPPORTED)
+            _refuse_if(kind is _Kind.UNKNOWN and bool(converted), UNSUPPORTED)
 
     def _check_implicit_comparisons(self) -> None:
-        """Warns of functions that compare their arguments, and of joins by the name of an alias."""
+        """Refuses functions that compare their arguments, and joins by the name of an alias."""
         words = self._words
         for at, word in enumerate(words.all):
             if word in ("nullif", "min", "max") and words[at + 1] == "(":
                 kinds = {self._kind(each) for each in self._operands.items(Span(at + 1, words.closing(at + 1)))}
-                self._warn_if({_Kind.DIGITS, _Kind.NUMBER} <= kinds, UNSUPPORTED)
+                _refuse_if({_Kind.DIGITS, _Kind.NUMBER} <= kinds, UNSUPPORTED)
         if "using" in words.all or "natural" in words.all:
             aliases = {name for name, span in self._operands.definitions() if self._kind(span) is _Kind.DIGITS}
-            self._warn_if(any(self._names[name] is _Kind.DERIVED for name in aliases), UNSUPPORTED)
-
-    def _warn_if(self, condition: bool, warning: str) -> None:
-        if condition:
-            self.warnings.add(warning)
+            _refuse_if(any(self._names[name] is _Kind.DERIVED for name in aliases), UNSUPPORTED)
 
     def _wrap(self, span: Span, copies: list[str]) -> None:
         if span not in self._wrapped:
@@ -293,3 +290,8 @@ def _literal(value: Any) -> str:
     if isinstance(value, int | float):
         return f"({value + 0!r})".replace("inf", "9e999").replace("nan", "NULL")
     return f"(CAST(x'{str(value).encode(errors='replace').hex()}' AS TEXT))"
+
+
+def _refuse_if(condition: bool, message: str) -> None:
+    if condition:
+        raise sqlite3.OperationalError(message)

@@ -1,5 +1,6 @@
 """What is known about a query before it runs: its tables, its warnings and its decimal results."""
 
+import contextlib
 import json
 import sqlite3
 
@@ -143,10 +144,9 @@ def test_strftime_compares_with_numbers_outside_its_own_select(query):
 
 
 @pytest.mark.parametrize("condition", ["strftime('%Y-%m', at) = ?", "? = strftime('%Y-%m', at)", "month = ?"])
-def test_format_that_yields_no_number_warns(condition):
-    found, warnings = months(f"select strftime('%Y-%m', at) as month from bill where {condition}", 2030)
-    assert [] == found
-    assert "strftime" in warnings[0]
+def test_format_that_yields_no_number_is_refused_beside_a_number(condition):
+    with pytest.raises(sqlite3.OperationalError, match="strftime returns text"):
+        months(f"select strftime('%Y-%m', at) as month from bill where {condition}", 2030)
 
 
 @pytest.mark.parametrize(
@@ -206,6 +206,27 @@ def test_time_without_a_zone_is_noticed_only_beside_times_outside_utc(bound, is_
         assert not tables.zones.has_mixed
         rows(tables, f"select at < '{bound}' from bill")
         assert is_mixed == tables.zones.has_mixed
+
+
+@pytest.mark.parametrize(
+    ("condition", "is_refused"),
+    [
+        ("at < '2030-01-02'", True),
+        ("at < datetime('now', 'localtime')", True),
+        ("at < '2030-01-02' or at < datetime('now')", True),
+        ("at < '2030-01-02T00:00+01:00'", False),
+        ("at > datetime('now', '-1 day')", False),
+        ("at > current_timestamp", False),
+        ("datetime(at) < datetime('2030-01-02')", False),
+    ],
+)
+def test_comparison_is_refused_only_if_an_unknown_zone_decides_it(condition, is_refused):
+    query = f"select name from bill where {condition}"
+    with bills() as tables:
+        tables.zones.begin(query)
+        rows(tables, query)
+        with pytest.raises(sqlite3.OperationalError, match="offset") if is_refused else contextlib.nullcontext():
+            tables.zones.check()
 
 
 def test_csv_has_a_negative_decimal_as_a_number_and_equal_text_as_text():
