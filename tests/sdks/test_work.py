@@ -98,7 +98,7 @@ func main() {
 	work.Handle("tomorrow", func(_ context.Context, _ *None, now time.Time) (time.Time, error) {
 		return now.Add(24 * time.Hour), nil
 	})
-	work.Cron("0 0 1 1 *", "localtime", "steps")
+	work.Cron("0 0 1 1 *", "Europe/Berlin", "steps")
 	host, err := mesh.Serve(ctx, "s", work)
 	if err != nil {
 		panic(err)
@@ -148,7 +148,7 @@ await mesh.serve('s', actor('work', Stateless, {
   submit: async (_, priority) => (await mesh.submit('s/work', 'single', priority, { priority })).id,
   schedule: (_, [argument, cron, zone]) => mesh.schedule('s/work', 'tomorrow', argument, { cron, zone }),
   tomorrow: (_, now) => new Date(Date.parse(now) + 86_400_000),
-}, { limits: { single: 1 }, crons: { steps: ['TZ=localtime 0 0 1 1 *'] } }))
+}, { limits: { single: 1 }, crons: { steps: ['TZ=Europe/Berlin 0 0 1 1 *'] } }))
 console.log('ready')
 """
 
@@ -292,10 +292,9 @@ async def test_schedules_take_common_syntax_and_warn_and_times_cross_languages(c
         with pytest.raises(CallError, match="61"):
             await schedule("a", "61 * * * *")
         await schedule("b", "0 6 ? * SAT-SUN")
-        await schedule("a", "0 7 * * *", "localtime")
-        await host.stderr.readuntil(b"action steps: the zone 'localtime' can differ")
+        with pytest.raises(CallError, match="the zone 'localtime' can differ between nodes"):
+            await schedule("a", "0 7 * * *", "localtime")
         await host.stderr.readuntil(b"this replaced a schedule of s/work tomorrow")
-        await host.stderr.readuntil(b"the zone 'localtime' can differ between nodes")
 
 
 @every_language

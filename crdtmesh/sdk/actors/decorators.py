@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import inspect
-import warnings
 from collections.abc import Callable, Coroutine, Iterable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Concatenate, Final, NamedTuple, ParamSpec, TypeVar, overload
@@ -194,8 +193,6 @@ def _scheduled(every: Any, cron: str, zone: str, expires: Duration | None) -> Ca
         limit_ms = 0 if expires is None else expires_ms(expires)
     except (CronInvalid, TypeError, ValueError) as error:
         raise DefinitionError(f"timer: {error}") from None
-    if times.warning:
-        warnings.warn(f"timer: {times.warning}", stacklevel=3)
 
     def mark(method: F) -> F:
         marks = _marks(method)
