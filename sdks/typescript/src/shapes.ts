@@ -187,7 +187,7 @@ export function propertyNames(schema: unknown): ReadonlySet<string> {
 /** Throws a TypeError unless this is a JSON Schema that contains everything it refers to. */
 export function checkSchema(schema: unknown): void {
   if (!isObject(schema) || typeof schema.parse === 'function') {
-    throw new TypeError('schema: expected a JSON Schema object; convert a Zod schema with z.toJSONSchema')
+    throw new TypeError('schema: expected a JSON Schema object or a Standard Schema')
   }
   for (const { $ref } of objectsIn(schema)) {
     if (typeof $ref === 'string' && referenced(schema, $ref) === undefined) {
@@ -259,4 +259,16 @@ export function refuseUnknown(
     for (const name of unknown) delete value[name]
   }
   return dropped
+}
+
+/** Returns the JSON Schema of a Standard Schema. Any other value is returned as it is. */
+export function asJsonSchema(schema: object): object {
+  const standard = (schema as { '~standard'?: { jsonSchema?: { input: (options: object) => object } } })['~standard']
+  // Zod also marks the result of its `toJSONSchema`, by a hidden property of a plain object.
+  const isConverted = Object.hasOwn(schema, '$schema')
+  if (standard === undefined || isConverted) return schema
+  if (standard.jsonSchema === undefined) {
+    throw new TypeError("schema: this validator provides no JSON Schema; convert it with its library's function")
+  }
+  return standard.jsonSchema.input({ target: 'draft-2020-12' })
 }

@@ -400,3 +400,12 @@ for (const { kind, part, make } of EDITABLE) {
     })
   }
 }
+
+test('a Standard Schema declares a state as its JSON Schema does', () => {
+  const described = { properties: { jam: { default: 3 } } }
+  const validate = (value) => ({ value })
+  const schema = { parse: validate, '~standard': { validate, jsonSchema: { input: () => described } } }
+  assert.deepEqual(new (opaque(() => ({ jam: 3 }), { schema }))().schema, described)
+  assert.throws(() => opaque(() => ({}), { schema: { '~standard': { validate } } }), /provides no JSON Schema/)
+  assert.throws(() => opaque(() => ({}), schema), /pass the schema as/)
+})
