@@ -48,6 +48,7 @@ class Ticket:
         issuer: name of the application that asked for the ticket; policies are looked up by it.
         issuer_key: if that name has been readmitted, the key hash in its readmission. It distinguishes the tickets of
             the new holder from those of the revoked holder.
+        issuer_token: the hash of the token that requested the ticket, if one did. Revoking that token voids the ticket.
 
     Raises:
         IdentityError: a pattern is malformed, there are none or too many, or no right is named.
@@ -58,6 +59,7 @@ class Ticket:
     expires_s: int
     issuer: str
     issuer_key: str = ""
+    issuer_token: str = ""
 
     def __post_init__(self) -> None:
         if not 1 <= len(self.keys) <= PATTERNS_MAX:
@@ -91,6 +93,8 @@ def sign_ticket(ticket: Ticket, key: bytes) -> str:
     }
     if ticket.issuer_key:
         claims["issuer_key"] = ticket.issuer_key
+    if ticket.issuer_token:
+        claims["issuer_token"] = ticket.issuer_token
     body = _encoded(json.dumps(claims, separators=(",", ":")).encode())
     text = f"{_PREFIX}{body}.{_encoded(_signature(body, key))}"
     if len(text) > TICKET_CHARS_MAX:
@@ -139,6 +143,7 @@ def _ticket(body: str) -> Ticket:
         expires_s=claims["expires_s"],
         issuer=claims["issuer"],
         issuer_key=claims.get("issuer_key", ""),
+        issuer_token=claims.get("issuer_token", ""),
     )
 
 

@@ -18,7 +18,7 @@ async function start() {
 
   const state = document.getElementById("state");
   provider.on("status", ({ status }) => (state.textContent = `${status}: ${name} at ${node}`));
-  // A ticket is good for some minutes. Whoever comes back later is refused, and asks for another.
+  // The node closes the connection when its ticket expires, after some minutes.
   provider.on("closed", async () => {
     provider.params = { ticket: (await visit()).ticket };
     provider.connect();

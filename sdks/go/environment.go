@@ -68,6 +68,18 @@ func (c credentials) completed() (*credentials, error) {
 	return &c, nil
 }
 
+// forLoopback returns the credentials for loopback without TLS. Most callers need no token there, so an unusable
+// variable only causes a warning.
+func (c credentials) forLoopback() *credentials {
+	if c.token == "" {
+		if err := c.readToken(); err != nil {
+			warnOnce(fmt.Sprintf("%v; connecting without a token", err))
+			c.token = ""
+		}
+	}
+	return &c
+}
+
 // explain adds advice to the error of a TLS connection. A node that rejects a certificate just closes the connection.
 func (c *credentials) explain(err error) error {
 	var known *Error

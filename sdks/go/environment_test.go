@@ -16,13 +16,14 @@ func TestEndpointOfTheEnvironmentIsUsedOnlyOnRequest(t *testing.T) {
 	expectEqual(t, 1, strings.Count(logged.String(), "CRDTMESH_ENDPOINT is 127.0.0.1:7"))
 }
 
-func TestTokenOfTheEnvironmentIsUsedOnlyWithTLSAndWithoutAnExplicitToken(t *testing.T) {
+func TestTokenOfTheEnvironmentIsUsedOnlyWithTLSOrOnLoopbackAndWithoutAnExplicitToken(t *testing.T) {
 	token, file := "crdtmesh-token-1."+strings.Repeat("a", 43), filepath.Join(t.TempDir(), "token")
 	utf16 := "\xff\xfe" + strings.Join(strings.Split(`{"token": "`+token+"\"}\r\n", ""), "\x00") + "\x00"
 	expectEqual(t, nil, os.WriteFile(file, []byte(utf16), 0o600))
 	t.Setenv("CRDTMESH_TOKEN_FILE", file)
 	for _, step := range []struct{ address, given, expected string }{
-		{"tls:127.0.0.1:7", "", token}, {"tls:127.0.0.1:7", "own", "own"}, {"127.0.0.1:7", "", ""},
+		{"tls:127.0.0.1:7", "", token}, {"tls:127.0.0.1:7", "own", "own"}, {"192.0.2.1:7", "", ""}, {"office:7", "", ""},
+		{"127.0.0.1:7", "", token}, {"[::1]:7", "", token}, {"localhost:7", "", token}, {"localhost:7", "own", "own"},
 	} {
 		node, err := newConnection(step.address, &options{token: step.given})
 		expectEqual(t, nil, err)

@@ -28,7 +28,7 @@ func TestHostReportsARefusalThatComesBeforeItsRegistrationIsWritten(t *testing.T
 	host := &Host{mesh: node.mesh, system: "home"}
 	host.life, host.stop = context.WithTimeout(t.Context(), patience)
 	defer host.stop()
-	if _, err := host.serve(node.mesh.nodes[0]); err == nil || !strings.Contains(err.Error(), "this role may not host") {
+	if _, err := host.serve(node.mesh.nodes[0]); !errors.Is(err, errRefused) || !strings.Contains(err.Error(), "this role may not host") {
 		t.Fatalf("the host reports %v", err)
 	}
 }

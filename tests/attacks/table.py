@@ -27,6 +27,7 @@ ACTIVATION: Final = "tests/unit/crdtmesh/runtime/records/test_activation.py"
 LOGS: Final = "tests/unit/crdtmesh/observability/test_logs.py"
 TRUST: Final = "tests/attacks/test_trust.py"
 OUTDATED: Final = "tests/attacks/test_outdated_credentials.py"
+USERS: Final = "tests/e2e/security/test_local_users.py"
 OWN: Final = "tests/attacks/test_attacks.py"
 
 
@@ -206,6 +207,23 @@ ROWS: Final = (
             f"{CALLBACKS}::test_the_nodes_own_ports_are_never_called",
             f"{CALLBACKS}::test_remote_client_cannot_register_a_loopback_callback",
             "tests/unit/crdtmesh/edge/http_api/test_guard.py::test_foreign_name_that_resolves_to_loopback_is_refused",
+        ),
+    ),
+    Row(
+        attack="Another account, or a proxy without forwarding headers, on loopback",
+        guard="the kernel names the owner of each connection, and an untrusted user needs a token",
+        tests=(
+            f"{USERS}::test_kernel_names_the_owner_and_a_closed_connection_has_none",
+            f"{USERS}::test_shared_port_lists_a_strangers_relay_while_it_is_open",
+            f"{USERS}::test_another_user_needs_a_token_and_a_host_needs_its_role",
+        ),
+    ),
+    Row(
+        attack="Keeping access through an old ticket",
+        guard="a ticket and its streams end when it expires, or when the token that requested it is revoked",
+        tests=(
+            "tests/unit/crdtmesh/edge/test_access.py::test_stream_of_a_ticket_ends_with_the_ticket_or_its_token",
+            "tests/unit/crdtmesh/edge/documents/test_endpoint.py::test_connection_ends_when_the_ticket_of_any_of_its_documents_expires",
         ),
     ),
     Row(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from functools import partial
 from typing import Final
 
 from crdtmesh.crdts.errors import CodecError
@@ -60,7 +61,8 @@ class EditorSession:
         self._parting: dict[str | None, asyncio.TimerHandle] = {}
         # Keys of documents for which a change arrived while they were not open.
         self._early: set[str] = set()
-        self._rights = contextlib.ExitStack()
+        # Each document's registration with `Access`, by its key. The documents may have different tickets.
+        self._rights: dict[str | None, contextlib.ExitStack] = {}
         self._refusals = refusals
         self._is_admitted = self._was_refused = False
         self.is_unauthenticated = True
@@ -72,12 +74,13 @@ class EditorSession:
 
     def end(self) -> None:
         """Leaves all documents, because the connection has ended."""
-        self._rights.close()
-        for key in [*self._open]:
+        for key in [*self._rights, *self._open]:
             self._leave(key)
 
     def _leave(self, key: str | None) -> None:
         self._stay(key)
+        if key in self._rights:
+            self._rights.pop(key).close()
         if key in self._open:
             participant, document = self._open.pop(key)
             self._documents.leave(document, participant)
@@ -103,8 +106,9 @@ class EditorSession:
             self.is_unauthenticated = False
             may_write = self._authorizer.admit(name, token)
             self._is_admitted = True
-            self._rights.enter_context(self._authorizer.lasting(self._revoke, name))
             participant = Participant(self._connection, key, may_write)
+            rights = self._rights.setdefault(key, contextlib.ExitStack())
+            rights.enter_context(self._authorizer.lasting(partial(self._revoke, participant), name))
             document = await self._documents.join(name, participant)
         except NodeRevoked as refused:
             self._refuse(key, TRY_AGAIN, str(refused))
@@ -112,6 +116,7 @@ class EditorSession:
             code = UNAUTHORIZED if refused.is_anonymous else TRY_AGAIN if refused.is_too_often else FORBIDDEN
             self._refuse(key, code, str(refused))
         except NotOpened as error:
+            self._leave(key)
             self._refuse(key, TRY_AGAIN, str(error))
         else:
             self._open[key] = participant, document
@@ -121,9 +126,13 @@ class EditorSession:
             return True
         return False
 
-    def _revoke(self) -> None:
+    def _revoke(self, participant: Participant) -> None:
         if self._authorizer.is_node_revoked:
             self._connection.close(TRY_AGAIN, NODE_REVOKED)
+        elif participant.principal.ticket is not None:
+            # After a reset, Hocuspocus asks its page for a new ticket. y-websocket would present the old one again.
+            code = UNAUTHORIZED if participant.key is None else RESET
+            self._connection.close(code, "the ticket that opened this is no longer valid")
         else:
             self._connection.close(UNAUTHORIZED, "the token that opened this is no longer valid")
 

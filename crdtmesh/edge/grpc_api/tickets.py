@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from typing import Final, get_args
 
 from crdtmesh.edge.access import METHODS, Access, current
@@ -45,7 +44,8 @@ class TicketsServicer(tickets_pb2_grpc.TicketsServicer):
             words = f"ttl_s: at most {TTL_S_MAX} expected, got {ttl_s}; ask for another ticket by then"
             raise Failed(ErrorCode.INVALID_REQUEST, words)
         issuer_key = self._access.readmitted_key(caller.judged_as)
-        ticket = Ticket(tuple(request.keys), rights, int(time.time()) + ttl_s, caller.judged_as, issuer_key)
+        expires_s = self._access.ticket_expiry_s(caller, ttl_s)
+        ticket = Ticket(tuple(request.keys), rights, expires_s, caller.judged_as, issuer_key, caller.token)
         keys = self._access.ticket_keys()
         if not keys:
             raise Failed(ErrorCode.INVALID_OPERATION, "this node has no key to sign with; its log says why")

@@ -13,7 +13,7 @@ from crdtmesh.edge.http_api.request import Request
 
 
 async def while_authorized(access: Access, pieces: AsyncGenerator[bytes], request: Request) -> AsyncGenerator[bytes]:
-    """Yields the pieces of a stream, and aborts the connection if the reader's token is revoked or expires."""
+    """Yields a stream's pieces, and aborts the connection if the reader's token or ticket is revoked or expires."""
     with access.lasting(request.transport.abort):
         async with contextlib.aclosing(pieces):
             async for piece in pieces:

@@ -217,8 +217,7 @@ class NodeSecurity:
             StartError: the port can't be bound.
         """
         config, self._trust_changed = self._config, trust_changed
-        if not config.insecure:
-            self._watch = start_task(self.watch(), name="identity")
+        self._watch = start_task(self._watch_tickets() if config.insecure else self.watch(), name="identity")
         if self.links is None or not config.identity.authority_key.exists():
             return
         from crdtmesh.identity.joining import JoinServer
@@ -282,6 +281,13 @@ class NodeSecurity:
             self.refresh()
             self._read(logs_errors=False)
             self.enforce_revocations()
+            self.access.recheck()
+
+    async def _watch_tickets(self) -> None:
+        """Ends the streams of expired tickets at an insecure node, which has no files to watch."""
+        while True:
+            await self.access.ticket_used.wait()
+            await asyncio.sleep(WATCH_INTERVAL_S)
             self.access.recheck()
 
     def refresh(self) -> None:

@@ -2,7 +2,8 @@
 
 /**
  * Credentials that are not set come from `CRDTMESH_AUTHORITY`, and from `CRDTMESH_TOKEN`, `CRDTMESH_TOKEN_FILE` or
- * `CRDTMESH_CLIENT_CERTIFICATE`. Their files are read again at each reconnect.
+ * `CRDTMESH_CLIENT_CERTIFICATE`. Their files are read again at each reconnect. The token is also sent to a loopback
+ * address without TLS.
  */
 export interface Credentials {
   /** As `crdtmesh tokens issue` prints it. */

@@ -7,6 +7,7 @@ import { notApplied } from './errors.js'
 import { warnOnce } from './warnings.js'
 
 const DEFAULT_ADDRESS = '127.0.0.1:9980'
+const LOOPBACK = /^(?:localhost|127(?:\.\d+){3}|\[::1\]):\d+$/
 
 /** Identifies this program to the node that has started it with `--host-command`. It is empty in other programs. */
 export function commandId(): string {
@@ -26,15 +27,31 @@ export function defaultAddress(fromEnvironment = false): string {
 
 /**
  * Returns the credentials for an address. With TLS, the environment supplies the authority if there is none, and the
- * token and certificate if there is neither. Throws a MeshError that names an unusable variable.
+ * token and certificate if there is neither. Without TLS, it supplies only a token, and only for loopback. Throws a
+ * MeshError that names an unusable variable.
  */
 export function credentialsFor(address: string, given: Credentials): Credentials {
-  if (!address.startsWith('tls:')) return given
+  if (!address.startsWith('tls:')) return LOOPBACK.test(address) && !given.token ? withLoopbackToken(given) : given
   const authority = given.authority || readAuthority(given)
   if (given.token || given.certificate) return { ...given, ...(authority && { authority }) }
-  const token = readVariable('CRDTMESH_TOKEN', tokenIn) || readFileOf('CRDTMESH_TOKEN_FILE', tokenIn)
+  const token = readToken()
   const certificate = readFileOf('CRDTMESH_CLIENT_CERTIFICATE', certificateIn)
   return { token, ...(authority && { authority }), ...(certificate && { certificate }) }
+}
+
+function readToken(): string {
+  return readVariable('CRDTMESH_TOKEN', tokenIn) || readFileOf('CRDTMESH_TOKEN_FILE', tokenIn)
+}
+
+/** Most callers need no token on loopback, so an unusable variable only causes a warning. */
+function withLoopbackToken(given: Credentials): Credentials {
+  try {
+    const token = readToken()
+    return token ? { ...given, token } : given
+  } catch (reason) {
+    warnOnce(`${(reason as Error).message}; connecting without a token`)
+    return given
+  }
 }
 
 /** A program with its own token may rely on the default authorities, so an unusable variable does not stop it. */

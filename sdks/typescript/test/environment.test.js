@@ -16,7 +16,7 @@ test('the endpoint of the environment is used only on request', () => {
   assert.match(warnings[0], /CRDTMESH_ENDPOINT is 127.0.0.1:7/)
 })
 
-test('the token of the environment is used only with TLS and without an explicit token', (t) => {
+test('the token of the environment is used only with TLS or on loopback, and without an explicit token', (t) => {
   const token = `crdtmesh-token-1.${'a'.repeat(43)}`
   const folder = mkdtempSync(join(tmpdir(), 'token-'))
   t.after(() => rmSync(folder, { recursive: true }))
@@ -24,7 +24,8 @@ test('the token of the environment is used only with TLS and without an explicit
   process.env = { CRDTMESH_TOKEN_FILE: join(folder, 'token') }
   assert.deepEqual(credentialsFor('tls:127.0.0.1:7', {}), { token })
   assert.deepEqual(credentialsFor('tls:127.0.0.1:7', { token: 'own' }), { token: 'own' })
-  assert.deepEqual(credentialsFor('127.0.0.1:7', {}), {})
+  for (const near of ['127.0.0.1:7', '[::1]:7', 'localhost:7']) assert.deepEqual(credentialsFor(near, {}), { token })
+  for (const far of ['192.0.2.1:7', '127.example.com:7']) assert.deepEqual(credentialsFor(far, {}), {})
 })
 
 test('unusable credentials are refused with the name of their variable', () => {

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from crdtmesh.common.local_users import Stranger
 from crdtmesh.edge.access import METHODS, Access, Forbidden, NodeRevoked, current
 from crdtmesh.edge.policies import Policies, Policy
 from crdtmesh.identity.errors import IdentityError
@@ -333,3 +334,41 @@ def test_browser_client_without_a_ticket_is_not_local() -> None:
         entered(Access("home"), "contract", is_local=True, foreign="Origin")
 
     assert refused.value.is_anonymous
+
+
+@pytest.mark.parametrize("cause", ["expiry", "revocation"])
+def test_stream_of_a_ticket_ends_with_the_ticket_or_its_token(cause: str) -> None:
+    now_s, revoked_tokens, ended = [10.0], set(), []
+    access = Access("home", is_open=False, wall_s=lambda: now_s[0])  # another node than the one that knows the token
+    access.ticket_keys, access.is_token_revoked = lambda: (b"key",), revoked_tokens.__contains__
+    ticket = Ticket(("shop/*",), frozenset({"call"}), 100, "client/till", issuer_token=hash_of(TOKEN))
+    shown = f"Bearer {sign_ticket(ticket, b'key')}"
+
+    def stream() -> None:
+        access.enter("contract", is_local=False, authorization=shown)
+        with access.lasting(lambda: ended.append(cause)):
+            access.recheck()
+            assert [] == ended
+            if cause == "expiry":
+                now_s[0] = 100.0
+            else:
+                revoked_tokens.add(hash_of(TOKEN))
+            access.recheck()
+
+    contextvars.copy_context().run(stream)
+
+    assert [cause] == ended
+    assert ({} if cause == "expiry" else {"revoked": 1}) == access.refused
+    with pytest.raises(Forbidden, match="has expired" if cause == "expiry" else "is revoked"):
+        entered(access, "contract", authorization=shown)
+
+
+@pytest.mark.parametrize("is_gone", [False, True])
+def test_stranger_on_loopback_needs_a_token_and_is_logged_unless_it_has_gone(is_gone: bool) -> None:
+    access, stranger = guarded(), Stranger("user ann", "sudo usermod -aG crdtmesh ann", is_gone)
+    access.is_open = True
+
+    assert "client/till" == entered(access, stranger=stranger, authorization=f"Bearer {TOKEN}")
+    with pytest.raises(Forbidden, match="usermod -aG crdtmesh ann"):
+        entered(access, stranger=stranger)
+    assert ({} if is_gone else {"unauthenticated": 1}) == access.refused

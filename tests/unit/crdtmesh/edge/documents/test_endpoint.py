@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Any, cast
+from unittest.mock import AsyncMock, Mock
 
 import pytest
-from aiohttp import ClientWebSocketResponse, WSServerHandshakeError, web
+from aiohttp import ClientWebSocketResponse, WSMsgType, WSServerHandshakeError, web
 from aiohttp.test_utils import TestClient, TestServer
 
 from crdtmesh.edge.access import Access
@@ -14,6 +15,7 @@ from crdtmesh.edge.documents import endpoint, messages, reconnect_throttle
 from crdtmesh.edge.documents.documents import NotOpened
 from crdtmesh.edge.documents.encoding import pack_text
 from crdtmesh.edge.http_api.routes import NoRoutes
+from crdtmesh.identity.tickets import Ticket, sign_ticket
 
 Connect = Callable[[str], Awaitable[ClientWebSocketResponse]]
 
@@ -114,3 +116,30 @@ async def test_refused_editors_are_kept_up_to_a_bound_and_more_of_them_get_no_co
 
     # An authorized client is admitted.
     assert messages.denied("too many", is_keyed=False) == await (await connect("/mesh/y/notes/a")).receive_bytes()
+
+
+@pytest.mark.parametrize(("path", "code"), [("/mesh/hocuspocus", 4205), ("/mesh/y/notes/a", 4401)])
+async def test_connection_ends_when_the_ticket_of_any_of_its_documents_expires(path: str, code: int) -> None:
+    now_s = [10.0]
+    access = Access("home", wall_s=lambda: now_s[0])
+    access.ticket_keys = lambda: (b"key",)
+    early, late = (sign_ticket(Ticket(("notes/*",), frozenset({"write"}), end, "local"), b"key") for end in (20, 99))
+    document = Mock(greet=lambda participant: participant.send(messages.ask(b"\x00")))
+    documents = Mock(join=AsyncMock(return_value=document))
+    served = endpoint.EditorEndpoint(documents, access, on_rejected=lambda *_: None, others=NoRoutes())
+    application = web.Application()
+    application.router.add_get("/{path:.*}", served.serve)
+    async with TestClient(TestServer(application)) as client:
+        socket = await client.ws_connect(f"{path}?ticket={early}")
+        if "hocuspocus" in path:
+            for key, ticket in (("notes/a", early), ("notes/b", late)):
+                await socket.send_bytes(pack_text(key) + b"\x02\x00" + pack_text(ticket) + pack_text("4.8.0"))
+            for _ in range(3):
+                await socket.receive_bytes()
+        await socket.receive_bytes()
+
+        now_s[0] = 20.0
+        access.recheck()
+
+        closing = await socket.receive()
+        assert (WSMsgType.CLOSE, code) == (closing.type, closing.data)
