@@ -12,6 +12,7 @@ from gossip.outputs import (
     LeaveFinished,
     MemberChange,
     NameConflict,
+    PacketRejected,
     ProbeFinished,
     ProbeOutcome,
     UserMessage,
@@ -280,6 +281,32 @@ def test_the_halves_of_a_partitioned_cluster_find_each_other_again() -> None:
     world.cut = lambda a, b: False
 
     world.run_until(lambda: agree(world, {f"n{i}" for i in range(1, 7)}), within=60)
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_recalled_member_returns_within_half_a_second_of_the_heal(seed: int) -> None:
+    world = World(seed, config=replace(LAN, recall_interval_s=0.1))
+    away, *others = world.cluster(3)
+    world.run(5)
+    world.cut = lambda a, b: away.local.endpoint in (a, b)
+    world.run_until(lambda: present(away) == {"n1"} and all("n1" not in present(each) for each in others), within=60)
+    world.cut = lambda a, b: False
+
+    world.run_until(lambda: agree(world, {"n1", "n2", "n3"}), within=0.5)
+
+
+def test_recalls_slow_down_and_spare_a_member_at_the_failed_ones_address() -> None:
+    world = World(1, config=replace(LAN, recall_interval_s=0.1))
+    first, second = world.cluster(2)
+    world.kill(second)
+    world.run(300)
+    before = world.datagrams
+    world.run(30)
+    assert 5 <= world.datagrams - before <= 11
+
+    world.join(world.add("heir", number=2), first)
+    world.run(30)
+    assert [] == [each for each in world.events["heir"] if isinstance(each, PacketRejected)]
 
 
 def test_departed_members_are_forgotten() -> None:
