@@ -8,7 +8,6 @@ from the fault.
 |---|---|---|
 | `writer_crash`, `writer_silence` | the one with the most actors; etcd's leader | 24 actors or keys were all written |
 | `writer_partition` | the same | the same |
-| `writer_partition_fast` | the same, with `fast_failover` on all nodes | the same |
 | `job_crash` | the one that runs a job | the job has started on another node |
 | `client_silence` | the first of a client's three addresses | an increment is acknowledged |
 """
@@ -151,14 +150,12 @@ class Case(NamedTuple):
     fault: signal.Signals | None
     ours: Scenario
     etcd: Scenario | None = None
-    arguments: tuple[str, ...] = ()
 
 
 _CASES: Final = {
     "writer_crash": Case(signal.SIGKILL, _actor_pause_s, _etcd_pause_s),
     "writer_silence": Case(signal.SIGSTOP, _actor_pause_s, _etcd_pause_s),
     "writer_partition": Case(None, _actor_pause_s, _etcd_pause_s),
-    "writer_partition_fast": Case(None, _actor_pause_s, _etcd_pause_s, ("--fast-failover",)),
     "job_crash": Case(signal.SIGKILL, _job_pause_s),
     "client_silence": Case(signal.SIGSTOP, _client_pause_s),
 }
@@ -172,7 +169,6 @@ def run(_children: Children, options: Options) -> Iterator[Line]:
         if case.fault is None and not offline.is_offline():
             progress(f"{name} is left out, because it creates a network; start with: {shlex.join(offline.PREFIX)}")
             continue
-        start_mesh = functools.partial(_start_mesh, arguments=case.arguments)
         peer = case.etcd if case.etcd and peers.are_installed(peers.ETCD, "etcd") else None
         ours, theirs = [], []
         for number in range(1, options.pairs + 1):
@@ -180,7 +176,7 @@ def run(_children: Children, options: Options) -> Iterator[Line]:
             if peer:
                 theirs.append(_round(start_etcd, peer, case.fault, options))
                 progress(f"{label}: etcd {theirs[-1].rate:.2f} s")
-            ours.append(_round(start_mesh, case.ours, case.fault, options))
+            ours.append(_round(_start_mesh, case.ours, case.fault, options))
             progress(f"{label}: crdtmesh {ours[-1].rate:.2f} s")
         yield Line(
             bench="failover",
@@ -198,11 +194,9 @@ def run(_children: Children, options: Options) -> Iterator[Line]:
         )
 
 
-def _start_mesh(
-    children: Children, nodes: int, *, machines: Sequence[Machine], arguments: Sequence[str]
-) -> list[Server]:
+def _start_mesh(children: Children, nodes: int, *, machines: Sequence[Machine]) -> list[Server]:
     actors = "benchmarks.failover_actors:system"
-    servers = start_cluster(children, nodes, actors=actors, arguments=arguments, machines=machines)
+    servers = start_cluster(children, nodes, actors=actors, machines=machines)
     time.sleep(_SETTLE_S)
     return servers
 

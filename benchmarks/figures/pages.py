@@ -90,7 +90,6 @@ TABLES: Final = {
             "writer_crash": "Single-writer actors, after a crash",
             "writer_silence": "Single-writer actors, after a process freezes",
             "writer_partition": "Single-writer actors, after a partition",
-            "writer_partition_fast": "The same with `fast_failover`",
             "job_crash": "A running job, until it restarts after a crash",
             "client_silence": "A client, after its own node freezes",
         },

@@ -77,7 +77,6 @@ STEPS: Final = (
     _key_value("compare_and_set"),
     _with_plain_cores(Step("jobs", "other_systems", ("dramatiq_jobs",), peers.DRAMATIQ)),
     _failover("writer_crash", peers.ETCD),
-    _partition("writer_partition_fast"),
     _partition("writer_partition"),
     _failover("writer_silence", peers.ETCD),
     Step("memory", "scale", ("node_memory_bytes",), keys=500_000),

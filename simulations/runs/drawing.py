@@ -115,7 +115,6 @@ def draw_plan(seed: int, streams: SeedStreams, *, seconds: float, nodes: int | N
         jobs=plan.jobs,
         blackbox=plan.blackbox,
         links=_links(rng),
-        fast_failover=streams.stream("plan", "fast_failover").choice((0, 0, 0, 2, plan.nodes)),
         mailbox_max=rng.choice((1, 2, 1024)),
         window_max=rng.choice((1, 4, 64)),
         hostile=_hostile(rng) if rng.random() < HOSTILE_RUNS else None,

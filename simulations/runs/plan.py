@@ -389,7 +389,6 @@ class RunPlan:
         non_voters: number of nodes, the last in the list, that do not vote.
         voters_max: the setting of all nodes; 0 for none.
         preferred: number of nodes, the last that may vote, with the setting `voter_preferred`.
-        fast_failover: number of nodes, the first in the list, with the setting of that name.
         episodes: further episodes under `voters_max`: `night` and `join` (`voters.choice`).
         sleep: `suspend`, `guest` or `stop`, for a node that sleeps and wakes without a network (`outages.sleep`).
         fold_lag: the starts after which nodes fold a run.
@@ -423,7 +422,6 @@ class RunPlan:
     non_voters: int = 0
     voters_max: int = 0
     preferred: int = 0
-    fast_failover: int = 0
     episodes: tuple[str, ...] = ()
     sleep: str = ""
     fold_lag: int = LAG_STARTS

@@ -86,16 +86,14 @@ class Story:
 
 @contextlib.contextmanager
 def open_story(
-    seed: int, target: str = TALLY, nodes: int = 3, hostless: int = 0, fast_failover: int = 0, **replication: Any
+    seed: int, target: str = TALLY, nodes: int = 3, hostless: int = 0, **replication: Any
 ) -> Iterator[Story]:
     """Starts a mesh for a story about one target actor."""
     plan = RunPlan(
         seed=seed, nodes=nodes, faulty_ns=0, workload=WorkloadPlan(clients=0), tasks=TaskPlan(think_ns_mean=0)
     )
     options = ReplicationOptions(expected_nodes=nodes, **replication)
-    with contextlib.closing(
-        Run(replace(plan, replication=options, hostless=hostless, fast_failover=fast_failover))
-    ) as run:
+    with contextlib.closing(Run(replace(plan, replication=options, hostless=hostless))) as run:
         yield Story(run, target)
 
 

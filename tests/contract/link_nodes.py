@@ -79,7 +79,7 @@ class Node:
             on_down=self._down,
             on_message=self._message,
             on_silence=lambda _, silence: self.silences.append(silence),
-            is_probing=(lambda: True) if is_probing else None,
+            is_probing=(lambda _: True) if is_probing else None,
             security=security,
         )
         self.address = PeerAddress("", 0, b"")

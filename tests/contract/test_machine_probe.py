@@ -1,4 +1,4 @@
-"""The probe of `fast_failover` on real sockets. A blocked link stands for a peer whose process does not read."""
+"""The probe of a peer's machine on real sockets. A blocked link stands for a peer whose process does not read."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -81,12 +81,19 @@ async def test_machine_whose_port_has_never_accepted_a_probe_is_not_reported(mon
         assert 1 == len(attempts)
 
 
-async def test_stall_behind_a_rate_limit_is_only_silence_without_fast_failover(monkeypatch: pytest.MonkeyPatch) -> None:
-    a, b = Node("a", keepalive_interval_s=0.5), Node("b")
+async def test_link_that_has_dropped_out_is_only_silent_the_next_time(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(machine_probe, "_DROPOUT_NS_MAX", 60 * 10**9)
+    a, b = Node("a", is_probing=True), Node("b")
     async with linked(a, b) as link:
+        await eventually(lambda: b.manager.counters.connections_accepted >= 2)
         attempts = drop_new_connections(monkeypatch)
         link.cut(is_cut=True)
-        await eventually(lambda: bool(a.silences))
+        await eventually(lambda: len(attempts) >= machine_probe.ATTEMPTS)
+        link.cut(is_cut=False)
+        await eventually(lambda: a.manager.unsteady.peers() == ["b"])
 
-        assert not a.silences[0].is_unreachable
-        assert [] == attempts
+        a.silences.clear()
+        attempts.clear()
+        link.cut(is_cut=True)
+        await eventually(lambda: len(attempts) > machine_probe.ATTEMPTS)
+        assert not any(silence and silence.is_unreachable for silence in a.silences)

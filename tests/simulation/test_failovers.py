@@ -6,14 +6,14 @@ from simulations.tasks import failovers
 
 STORIES = (
     failovers.actor_moves_after_a_crash,
-    failovers.actor_moves_fast_in_a_silent_partition,
+    failovers.actor_moves_in_a_silent_partition,
     failovers.calls_pass_a_missing_link,
-    failovers.distant_owner_pauses_with_fast_failover,
+    failovers.distant_owner_pauses,
     failovers.job_restarts_after_a_crash,
     failovers.last_linked_peer_follows_the_majority,
-    failovers.one_voter_lacks_fast_failover,
+    failovers.network_drops_out,
     failovers.owner_pauses_for_a_second,
-    failovers.task_awaits_the_lease_with_fast_failover,
+    failovers.task_awaits_the_lease_in_a_silent_partition,
 )
 
 

@@ -57,6 +57,8 @@ def _show(status: NodeStatus) -> None:
         echo(absence(member))
     if status.standing.parted:
         echo(f"keeping records of finished work for {', '.join(status.standing.parted)}")
+    if unsteady := [peer.name for peer in status.peers if peer.is_unsteady]:
+        echo(f"unsteady links, which fail over after 2 s: {', '.join(unsteady)}")
     echo(f"{counted(status.hosts, 'host')}; {counted(status.calls, 'call')}, {status.calls_failed} of which failed")
     for warning in status.warnings:
         echo(f"warning: {warning}")

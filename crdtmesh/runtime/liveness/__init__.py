@@ -16,7 +16,7 @@ Other packages ask only `liveness.Liveness`. It combines gossip's member list wi
     gone      Gossip has declared it dead and it has no      gossip's  Its queues are taken over once a majority
               link to this node, or its disk has failed.               has no link to it, and its jobs 5 s later.
 
-With `fast_failover`, an unreachable machine is lost after about 0.7 s. The other verdicts take as long as without it.
+An unreachable machine is lost after about 0.7 s (`links.machine_probe`), which brings no other verdict forward.
 
 A silent node keeps its queues and jobs until it is gone, because it may only be stalled, and a long job is expensive
 to repeat. No takeover happens until this node has had a majority for 5 s (`LeaseView.may_take_over`).

@@ -127,6 +127,10 @@ class RemoteOffers:
         """The other live nodes that have announced their actors since they started, except read-only nodes."""
         return self._live
 
+    def has_actors(self, node: str) -> bool:
+        """Whether another live node hosts any actor."""
+        return bool(self._by_node.get(node))
+
     def is_live(self, node: str) -> bool:
         """Whether another node is alive, is not read-only, and has announced its actors since it started."""
         return node in self._live

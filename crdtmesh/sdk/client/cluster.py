@@ -133,12 +133,14 @@ class PeerStatus:
     """A node's view of one peer.
 
     `awaits_repair` means that updates for the peer were dropped, and anti-entropy has not resent them yet.
+    `is_unsteady` means that its link has dropped out within the last hour, which makes a failover wait longer.
     """
 
     name: str
     is_linked: bool
     awaits_repair: bool
     queued_bytes: int
+    is_unsteady: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

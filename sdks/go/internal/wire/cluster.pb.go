@@ -1245,8 +1245,10 @@ type PeerStatus struct {
 	Name   string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Linked bool                   `protobuf:"varint,2,opt,name=linked,proto3" json:"linked,omitempty"`
 	// Deltas to it were dropped, and the next repair is awaited.
-	AwaitsRepair  bool   `protobuf:"varint,3,opt,name=awaits_repair,json=awaitsRepair,proto3" json:"awaits_repair,omitempty"`
-	QueuedBytes   uint64 `protobuf:"varint,4,opt,name=queued_bytes,json=queuedBytes,proto3" json:"queued_bytes,omitempty"`
+	AwaitsRepair bool   `protobuf:"varint,3,opt,name=awaits_repair,json=awaitsRepair,proto3" json:"awaits_repair,omitempty"`
+	QueuedBytes  uint64 `protobuf:"varint,4,opt,name=queued_bytes,json=queuedBytes,proto3" json:"queued_bytes,omitempty"`
+	// The link has dropped out within the last hour, so the peer's actors move only after two seconds of silence.
+	Unsteady      bool `protobuf:"varint,5,opt,name=unsteady,proto3" json:"unsteady,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1307,6 +1309,13 @@ func (x *PeerStatus) GetQueuedBytes() uint64 {
 		return x.QueuedBytes
 	}
 	return 0
+}
+
+func (x *PeerStatus) GetUnsteady() bool {
+	if x != nil {
+		return x.Unsteady
+	}
+	return false
 }
 
 type SystemStatus struct {
@@ -3048,13 +3057,14 @@ const file_crdtmesh_v1_cluster_proto_rawDesc = "" +
 	"\x0flinks_encrypted\x18\x01 \x01(\bR\x0elinksEncrypted\x12)\n" +
 	"\x10gossip_encrypted\x18\x02 \x01(\bR\x0fgossipEncrypted\x12 \n" +
 	"\vcertificate\x18\x03 \x01(\tR\vcertificate\x12,\n" +
-	"\x12certificate_ends_s\x18\x04 \x01(\x03R\x10certificateEndsS\"\x80\x01\n" +
+	"\x12certificate_ends_s\x18\x04 \x01(\x03R\x10certificateEndsS\"\x9c\x01\n" +
 	"\n" +
 	"PeerStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06linked\x18\x02 \x01(\bR\x06linked\x12#\n" +
 	"\rawaits_repair\x18\x03 \x01(\bR\fawaitsRepair\x12!\n" +
-	"\fqueued_bytes\x18\x04 \x01(\x04R\vqueuedBytes\"\x88\x01\n" +
+	"\fqueued_bytes\x18\x04 \x01(\x04R\vqueuedBytes\x12\x1a\n" +
+	"\bunsteady\x18\x05 \x01(\bR\bunsteady\"\x88\x01\n" +
 	"\fSystemStatus\x12\x16\n" +
 	"\x06system\x18\x01 \x01(\tR\x06system\x12\x18\n" +
 	"\aentries\x18\x02 \x01(\x04R\aentries\x12\x16\n" +

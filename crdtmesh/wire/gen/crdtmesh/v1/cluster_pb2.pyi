@@ -254,16 +254,18 @@ class SecurityStatus(_message.Message):
     def __init__(self, links_encrypted: _Optional[bool] = ..., gossip_encrypted: _Optional[bool] = ..., certificate: _Optional[str] = ..., certificate_ends_s: _Optional[int] = ...) -> None: ...
 
 class PeerStatus(_message.Message):
-    __slots__ = ("name", "linked", "awaits_repair", "queued_bytes")
+    __slots__ = ("name", "linked", "awaits_repair", "queued_bytes", "unsteady")
     NAME_FIELD_NUMBER: _ClassVar[int]
     LINKED_FIELD_NUMBER: _ClassVar[int]
     AWAITS_REPAIR_FIELD_NUMBER: _ClassVar[int]
     QUEUED_BYTES_FIELD_NUMBER: _ClassVar[int]
+    UNSTEADY_FIELD_NUMBER: _ClassVar[int]
     name: str
     linked: bool
     awaits_repair: bool
     queued_bytes: int
-    def __init__(self, name: _Optional[str] = ..., linked: _Optional[bool] = ..., awaits_repair: _Optional[bool] = ..., queued_bytes: _Optional[int] = ...) -> None: ...
+    unsteady: bool
+    def __init__(self, name: _Optional[str] = ..., linked: _Optional[bool] = ..., awaits_repair: _Optional[bool] = ..., queued_bytes: _Optional[int] = ..., unsteady: _Optional[bool] = ...) -> None: ...
 
 class SystemStatus(_message.Message):
     __slots__ = ("system", "entries", "events", "digest", "voters")
