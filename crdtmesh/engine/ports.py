@@ -67,9 +67,9 @@ class Hooks:
     """Callbacks through which the engine notifies its node.
 
     Attributes:
-        changed: an entry changed. Of the entries that a large shard transfer adds, it may get only the first of each
+        changed: an entry changed. Of the entries of a large transfer or repair, it may get only the first of each
             type, those of `_mesh` that are not records of instances, and those of `row_types`.
-        row_types: the types of which `changed` needs every transferred entry.
+        row_types: the types of which `changed` needs every such entry.
         caught_up: this node has applied all replication events that a peer had for one actor system.
         reconciled: this node has applied all events, of every system, that a peer had when this node connected.
         offers_changed: the set of actors that this node offers has changed.

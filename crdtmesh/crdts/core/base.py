@@ -104,7 +104,12 @@ class Mutation(Protocol):
 
 
 class DataType(Protocol[S]):
-    """One replicated data type over stores of shape S. Instances are stateless; each module exports one."""
+    """One replicated data type over stores of shape S. Instances are stateless; each module exports one.
+
+    A type may set `joins_by_dots = True` if `decode`, `absorb` and `encode` only copy what `Reader.payload`, `time` and
+    `amounts` return, and use dots only for their order and membership. A repair then joins similar entries as columns.
+    A false declaration gives wrong joins.
+    """
 
     @property
     def name(self) -> str:

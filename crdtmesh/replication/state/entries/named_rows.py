@@ -13,9 +13,9 @@ from crdtmesh.replication.state.entries.rows import has_one_dot, name_in
 
 
 class RowBatch:
-    """Entries of one type that a large shard transfer has added. They are new here, not empty, and no companions.
+    """Entries of one type that a large shard transfer has added, or a repair has changed. None is empty or a companion.
 
-    A restart announces none of its stored entries, so a transfer announces only those that some component wants. Each
+    A restart announces none of its stored entries, so these announce only those that some component wants. Each
     component that handles `Changed` selects them with a method `wanted_rows`, which must not decode them.
 
     Attributes:
