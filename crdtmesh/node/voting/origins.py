@@ -4,7 +4,8 @@ A new node cannot tell an absent mesh from none, so a second mesh of the same na
 automatic winner safe, because the older mesh may be one forgotten laptop. So each hello names its mesh's *origin*, the
 disk tag of the bootstrap record, and what that mesh has decided (`mesh_use`). If the origins differ, both meshes have
 decided values and one is used, the link is refused before any state flows. Otherwise the meshes merge, and take the
-origin of the one that has decided more, so that its absent nodes still recognize their mesh.
+origin of the one that has decided more, so that its absent nodes still recognize their mesh. The other one then
+decides nothing by itself (`merge`).
 """
 
 import logging
@@ -87,7 +88,7 @@ class Origins:
             return
         self._linked[peer] = theirs
         if own < theirs and self._bootstrap.origin not in ("", theirs.origin):
-            self._bootstrap.adopt_origin(theirs.origin, wall_ms=wall_clock_ms())
+            self._bootstrap.adopt_origin(theirs.origin, peer, wall_ms=wall_clock_ms())
             self._engine.wake()
         if own < theirs and (self._join.origin or not self._bootstrap.origin):
             self._join.origin = str(theirs)

@@ -11,7 +11,7 @@ from crdtmesh.replication.quorum.mesh_use import SEEDED, UNDECIDED, USED
 
 def origins_of(use=UNDECIDED, origin="", join=None):
     bootstrap = SimpleNamespace(use=SimpleNamespace(level=use), origin=origin)
-    bootstrap.adopt_origin = lambda origin, wall_ms: setattr(bootstrap, "origin", origin)
+    bootstrap.adopt_origin = lambda origin, peer, wall_ms: setattr(bootstrap, "origin", origin)
     engine = SimpleNamespace(replica=SimpleNamespace(bootstrap=bootstrap), wake=lambda: None)
     return Origins(engine, join or JoinRecord())
 
