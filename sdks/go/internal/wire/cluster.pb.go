@@ -1950,7 +1950,7 @@ func (x *RevokeResponse) GetUnable() []string {
 
 type LeaveRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Leave even if the node has writes that no other member is known to have. They are lost with its data.
+	// Leave even if no other member confirms the node's data. Writes that only it has are lost.
 	Force         bool `protobuf:"varint,1,opt,name=force,proto3" json:"force,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -148,8 +148,8 @@ class ClusterServicer:
         raise NotImplementedError('Method not implemented!')
 
     def Leave(self, request, context):
-        """Leaves the mesh and shuts the node down. Answers when the leave has been announced. Rejected while
-        the node has writes that no other member is known to have.
+        """Leaves the mesh and shuts the node down. Answers when the leave has been announced. Rejected unless
+        another member confirms now that it has the node's writes. A cluster's last member needs no confirmation.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

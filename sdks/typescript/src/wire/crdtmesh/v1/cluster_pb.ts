@@ -1087,7 +1087,7 @@ export const RevokeResponseSchema: GenMessage<RevokeResponse> = /*@__PURE__*/
  */
 export type LeaveRequest = Message<"crdtmesh.v1.LeaveRequest"> & {
   /**
-   * Leave even if the node has writes that no other member is known to have. They are lost with its data.
+   * Leave even if no other member confirms the node's data. Writes that only it has are lost.
    *
    * @generated from field: bool force = 1;
    */
@@ -1724,8 +1724,8 @@ export const Cluster: GenService<{
     output: typeof ChangesResponseSchema;
   },
   /**
-   * Leaves the mesh and shuts the node down. Answers when the leave has been announced. Rejected while
-   * the node has writes that no other member is known to have.
+   * Leaves the mesh and shuts the node down. Answers when the leave has been announced. Rejected unless
+   * another member confirms now that it has the node's writes. A cluster's last member needs no confirmation.
    *
    * @generated from rpc crdtmesh.v1.Cluster.Leave
    */
