@@ -13,7 +13,7 @@ from crdtmesh.runtime.refusals import INSUFFICIENT_RIGHTS, decoded, encoded, for
 SOLD_OUT = json.dumps({"reason": "sold_out", "values": {"left": 3}})
 TOO_LONG = json.dumps({"reason": "sold_out", "values": {"left": "x" * 1_024}})
 PLAIN_PARTS = ["no", " ", "é", "{", "x" * 997, "x" * 1_999, SOLD_OUT]
-MARKS = list("\x19\x1a\x1c\x1d\x1e\x1f")
+MARKS = list("\x18\x19\x1a\x1c\x1d\x1e\x1f")
 
 
 def texts(parts):

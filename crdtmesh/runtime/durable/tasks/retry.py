@@ -16,7 +16,6 @@ from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.refusals import is_rights_unreachable, refusal_value
 from crdtmesh.runtime.turns.deduplication.retried_requests import is_ambiguous
 from crdtmesh.runtime.turns.deduplication.waiting_routes import Wait, is_unreadable, wait_in
-from crdtmesh.runtime.turns.replies.waiting_turns import LACKED_HOST
 
 MS_NS: Final = 1_000_000
 
@@ -132,7 +131,7 @@ def decide(
         return None
     policy = declared or defaults.policy
     is_interrupted = failure.outcome is Outcome.UNKNOWN and failure.code in defaults.interruptions
-    if is_interrupted or LACKED_HOST in failure.message:
+    if is_interrupted or failure.lacks_host:
         limit = max(policy.attempts, defaults.policy.attempts)
     elif policy.retries_unreachable and is_rights_unreachable(failure):
         limit = policy.attempts  # only on request, because each attempt runs the whole handler again

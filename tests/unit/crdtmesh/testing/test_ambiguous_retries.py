@@ -5,7 +5,7 @@ from dataclasses import field, make_dataclass
 
 import pytest
 
-from crdtmesh.sdk import Context, Retry, System, action
+from crdtmesh.sdk import CallError, Context, Retry, System, action
 from crdtmesh.testing import ActorTestKit, simulated
 
 pytestmark = pytest.mark.slow
@@ -97,14 +97,23 @@ def billing(*, has_ledger):
         async def bill(self, ctx: Context) -> int:
             return await ctx.actor("shop", "ledger").book()
 
+    @system.actor("front")
+    class Front:
+        @action
+        async def bill(self, ctx: Context) -> int:
+            try:
+                return await ctx.actor("shop", "clerk").bill()
+            except CallError:
+                raise RuntimeError("billing failed") from None
+
     if has_ledger:
         system.actor("ledger", state=dict)(Ledger)
     return system
 
 
-@pytest.mark.parametrize("absent_s", [3, 20])
+@pytest.mark.parametrize(("actor", "absent_s"), [("clerk", 3), ("clerk", 20), ("front", 20)])
 @pytest.mark.parametrize("restarts_node", [False, True])
-def test_job_outlasts_the_absence_of_the_host_that_it_calls(absent_s, restarts_node):
+def test_job_outlasts_the_absence_of_the_host_that_it_calls(actor, absent_s, restarts_node):
     @simulated(billing(has_ledger=True), seeds=[1], count=1)
     async def run(cluster):
         assert 1 == await cluster.client().invoke("shop", "clerk", "bill")
@@ -113,7 +122,7 @@ def test_job_outlasts_the_absence_of_the_host_that_it_calls(absent_s, restarts_n
         if restarts_node:
             cluster.crash("n1")
             await cluster.recover()
-        job = await cluster.client().submit("shop", "clerk", "bill")
+        job = await cluster.client().submit("shop", actor, "bill")
         for _ in range(absent_s):
             await asyncio.sleep(1)
         cluster.restart("n1.host", billing(has_ledger=True))
