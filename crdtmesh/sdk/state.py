@@ -394,11 +394,9 @@ async def list_page(
     *,
     read: str | None,
     timeout: Duration | None,
-    session: Session | None = None,
 ) -> tuple[list[StateEntry], str]:
-    """Like `StateMethods.page`, in a session. A node of the previous release would ignore it, but has no tables."""
+    """Like `StateMethods.page`, with a stored prefix."""
     level, options = level_of(read)
-    after = session.tokens(system) if session is not None else []
     request = message_of(
         state_pb2.ListStateRequest,
         system=system,
@@ -407,13 +405,8 @@ async def list_page(
         page_token=token,
         level=level,
         level_options=options,
-        after=after,
-        with_tokens=session is not None,
     )
     response = await state._unary("State.List", request, timeout)
-    if session is not None:
-        for seen in response.tokens:
-            session.saw(system, seen, before=after, has_awaited=True)
     return [_entry(entry.key, entry.value) for entry in response.entries], response.next_page_token
 
 

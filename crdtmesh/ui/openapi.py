@@ -191,6 +191,10 @@ _QUERIES: Final[Mapping[str, Schema]] = {
     "before": {**_TEXT, "description": "remove the records from before this time: ISO 8601 with a zone"},
     "all": {"enum": ["true"], "description": "remove all records"},
     "last": {**_INTEGER, "minimum": 0, "maximum": 100_000, "description": "only the last of the selected records"},
+    "cursor": {**_TEXT, "description": "a batch's cursor, or `now`; the header `Last-Event-ID` overrides it"},
+    "where": {**_TEXT, "description": 'conditions as JSON, which must all hold: `[["price", ">", 10]]`'},
+    "order": {**_TEXT, "description": "a field, with `-` for descending; may be repeated"},
+    "count": {"enum": ["true"], "description": "return the number of rows instead of the rows"},
     "entry_system": _TEXT,
     "entry_key": {**_TEXT, "description": "a key of `entry_system` that is watched on its own, as `entry` events"},
     "batch": {**_TEXT, "description": "if present, queued events are sent as one message: [[name, content], ...]"},
@@ -271,6 +275,7 @@ def document(actors: Iterable[ActorInfo]) -> Schema:
             "delete": _operation("Removes an entry", _object(is_found=_FLAG), ("key", "parent", "type", "write")),
         },
         **_streams(),
+        **_tables(),
         "explain/{system}/{key}": _get(
             "The writers of an entry", definitions.of(Explanation), "key", "parent", "type", "peer"
         ),
@@ -342,7 +347,9 @@ def _streams() -> dict[str, Schema]:
     page = _object(records=_list(record), next_page_token=_TEXT)
     summary = "Server-sent events, each a batch of a stream: `records`, `missing` and `cursor`"
     follow = _operation(summary, {}, (), _optional(cursor=_TEXT))
-    follow["responses"]["200"]["content"] = {"text/event-stream": {"schema": _TEXT}}
+    resumed = _operation("The same events for `EventSource`, each with its cursor as its id", {}, ("cursor",))
+    for operation in (follow, resumed):
+        operation["responses"]["200"]["content"] = {"text/event-stream": {"schema": _TEXT}}
     summary = "Removes a stream's records from `before` or `after` a time, or `all`"
     trim = _operation(summary, _object(removed=_INTEGER), ("before", "after", "all", "write"))
     return {
@@ -351,8 +358,20 @@ def _streams() -> dict[str, Schema]:
             "post": _operation("Appends records to a stream", _object(is_appended=_FLAG), (KEY_HEADER,), append),
             "delete": trim,
         },
-        "streams/{system}/{name}/follow": {"post": follow},
+        "streams/{system}/{name}/follow": {"post": follow, "get": resumed},
     }
+
+
+def _tables() -> dict[str, Schema]:
+    queries = ("where", "order", "limit", "count", "read")
+    page = _optional(rows=_list({"type": "object"}), next_page_token=_TEXT, count=_INTEGER)
+    select = _operation("The rows of a table that meet conditions, in pages", page, (*queries, "page_token"))
+    summary = "Server-sent events, each the whole result of a query, with its version as its id"
+    follow = _operation(summary, {}, queries)
+    follow["responses"]["200"]["content"] = {"text/event-stream": {"schema": _TEXT}}
+    for operation in (select, follow):
+        operation["parameters"][queries.index("limit")]["schema"] = {**_INTEGER, "minimum": 0}
+    return {"tables/{system}/{name}": {"get": select}, "tables/{system}/{name}/follow": {"get": follow}}
 
 
 def _actions(actor: ActorInfo, schemas: dict[str, Schema]) -> dict[str, Schema]:

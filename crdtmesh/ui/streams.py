@@ -12,16 +12,15 @@ from crdtmesh.edge.http_api.request import Reply
 from crdtmesh.edge.http_api.routes import Unusable
 from crdtmesh.sdk.errors import CallError
 from crdtmesh.sdk.handles.stream_json import batch_json, record_from, record_json, time_from
-from crdtmesh.sdk.handles.streams import Stream, read_page
+from crdtmesh.sdk.handles.streams import RecordBatch, Stream, read_page
 from crdtmesh.sdk.modes import Awaited
 from crdtmesh.ui.feed import Source
 from crdtmesh.ui.inputs import Inputs
 from crdtmesh.ui.work import whole_number
 
 PATH: Final = "streams/{system}/{name}"
-FOLLOW_PATH: Final = f"{PATH}/follow"
 
-_EVENTS: Final = (("Content-Type", "text/event-stream"), ("Cache-Control", "no-store"))
+EVENT_FIELDS: Final = (("Content-Type", "text/event-stream"), ("Cache-Control", "no-store"))
 
 
 class StreamRoutes:
@@ -44,7 +43,7 @@ class StreamRoutes:
                 "POST": ("crdtmesh.v1.Streams/Append", self._append),
                 "DELETE": ("crdtmesh.v1.Streams/Trim", self._trim),
             },
-            FOLLOW_PATH: {"POST": ("crdtmesh.v1.Streams/Follow", self._follow)},
+            f"{PATH}/follow": dict.fromkeys(("GET", "POST"), ("crdtmesh.v1.Streams/Follow", self._follow)),
         }
 
     def _stream(self, names: tuple[str, str], request: Inputs, **options: Any) -> Stream[Awaited, Any]:
@@ -85,6 +84,8 @@ class StreamRoutes:
 
     async def _follow(self, system: str, name: str, request: Inputs) -> Reply:
         fields = {} if request.body is None else request.body
+        if request.method != "POST":  # `EventSource` repeats its URL when it reconnects, with the last id as a header
+            fields = {"cursor": request.headers.get("Last-Event-ID") or request.query.get("cursor", "")}
         if not isinstance(fields, dict) or not isinstance(cursor := fields.get("cursor", ""), str):
             raise Unusable(400, '{"cursor": "now"} expected')
         stream = self._stream((system, name), request)
@@ -92,14 +93,27 @@ class StreamRoutes:
         # policy can end it.
         async with contextlib.aclosing(stream.follow(cursor)) as batches:
             await anext(batches)
-        return Reply(200, _EVENTS, b"", _events(stream, cursor))
+        if request.method == "HEAD":
+            return Reply(200, EVENT_FIELDS, b"")
+        return Reply(
+            200, EVENT_FIELDS, b"", events(stream.follow(cursor), _event_with_id if request.method == "GET" else _event)
+        )
 
 
-async def _events(stream: Stream[Awaited, Any], cursor: str) -> AsyncGenerator[bytes]:
+def _event(batch: RecordBatch[Any]) -> str:
+    return f"data: {json.dumps(batch_json(batch))}\n\n"
+
+
+def _event_with_id(batch: RecordBatch[Any]) -> str:
+    return f"id: {batch.cursor}\n{_event(batch)}"
+
+
+async def events[T](items: AsyncGenerator[T], event_of: Callable[[T], str]) -> AsyncGenerator[bytes]:
+    """Yields a server-sent event for each item, heartbeats between them, and an event `error` for a failure."""
     try:
-        async with contextlib.aclosing(with_silences(stream.follow(cursor))) as batches:
-            async for batch in batches:
-                yield HEARTBEAT if isinstance(batch, Silence) else f"data: {json.dumps(batch_json(batch))}\n\n".encode()
+        async with contextlib.aclosing(with_silences(items)) as paced:
+            async for item in paced:
+                yield HEARTBEAT if isinstance(item, Silence) else event_of(item).encode()
     except CallError as error:
         failure = {"code": error.code, "message": str(error), "outcome": error.outcome}
         yield f"event: error\ndata: {json.dumps({'error': failure})}\n\n".encode()

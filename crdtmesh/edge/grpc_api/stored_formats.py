@@ -17,9 +17,11 @@ from typing import Any, Final
 from crdtmesh.common.entry_keys import INSTANCE_SEPARATOR, MESH_SYSTEM, entry_key
 from crdtmesh.common.row_schemas import Schema, keywords, merged
 from crdtmesh.common.state_formats import FORMAT_BYTES_MAX, parse_format
+from crdtmesh.crdts import registry
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import CrdtError
 from crdtmesh.crdts.maps.row import ROW_TYPE
+from crdtmesh.crdts.parts import divisible
 from crdtmesh.edge.grpc_api.calls.failures import Failed
 from crdtmesh.engine.engine import Engine
 from crdtmesh.replication.errors import ReplicationError
@@ -75,6 +77,20 @@ def stored_formats(engine: Engine, system: str, running: Collection[str]) -> Ite
                 yield _info(system, name, state_type, text, [each for each in names if each != name])
     for name, fields in stored.tables().items():
         yield _info(system, name, ROW_TYPE, _format_text(fields), [])
+
+
+def field_schemas(engine: Engine, system: str, table: str, fields: Iterable[str]) -> dict[str, str]:
+    """Returns the schemas of some fields as JSON, without their nested parts. It does not read the whole map."""
+    view, data_type = engine.replica.read(EntryKey(MESH_SYSTEM, _PREFIX + system, "LWWMap")), divisible("LWWMap")
+    if view is None:
+        return dict.fromkeys(fields, "{}")
+    found = {}
+    for field in fields:
+        keys = {keyword: entry_key(_json((field, keyword)), table) for keyword in ("format", "default", "anyOf")}
+        excerpt = data_type.copy_parts(view.store, dict.fromkeys(map(data_type.part_name, keys.values())))
+        stored: Any = registry.get("LWWMap").value(excerpt)
+        found[field] = _json(merged({}, {word: json.loads(stored[key]) for word, key in keys.items() if key in stored}))
+    return found
 
 
 class TableDeclaration:

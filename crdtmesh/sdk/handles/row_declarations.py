@@ -1,15 +1,14 @@
-"""What a table's handle declares about its fields, and how it compares their decimals and times."""
+"""What a table's handle declares about its fields, as a writer and as a reader."""
 
 from __future__ import annotations
 
 import datetime as dt
 import functools
 import json
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from decimal import Decimal
 from typing import Any, Final, NamedTuple
 
-from crdtmesh.common.formatted_text import decimal_key, time_key
 from crdtmesh.common.row_schemas import Schema, merged, named_schemas
 from crdtmesh.common.state_formats import StateFormat
 from crdtmesh.sdk.errors import DefinitionError
@@ -19,7 +18,6 @@ from crdtmesh.sdk.values.conversions import TEXT_FORMATS
 from crdtmesh.wire.model_notes import is_model
 
 _SCALARS: Final = frozenset({str, int, float, bool, bytes, type(None)})
-_KEYS: Final[Mapping[str, Callable[[str], Any]]] = {"decimal": decimal_key, "date-time": time_key, "time": time_key}
 
 
 class RowReader(NamedTuple):
@@ -76,10 +74,14 @@ class RowDeclarations:
         """The fields whose values can add nothing to their schemas, unlike those of the type `Any` or `dict`."""
         return frozenset(name for name, each in self.schemas.items() if each.keys() & {"format", "type", "properties"})
 
-    def key_of(self, stored_name: str, operand: Any) -> Callable[[str], Any] | None:
-        """Returns the function under which a field's equal decimals or times are equal; None if it has neither."""
-        declared = self.schemas.get(stored_name, {}).get("format") or _schema_of(operand).get("format")
-        return _KEYS.get(str(declared))
+    def reading_schema(self, stored_name: str, operands: Iterable[Any]) -> str:
+        """Returns a field's schema for one query, as JSON. If the handle names no format, an operand's type does."""
+        schema = self.schemas.get(stored_name, {})
+        found: Schema = {key: schema[key] for key in ("format", "anyOf", "default") if key in schema}
+        for operand in () if "format" in found else operands:
+            if name := "duration" if isinstance(operand, dt.timedelta) else _schema_of(operand).get("format"):
+                return json.dumps(merged(found, {"format": name}))
+        return json.dumps(found)
 
 
 @functools.lru_cache(256)  # handles are often made for one request

@@ -45,7 +45,7 @@ _RECOUNT_S: Final = COUNTED_S / 8
 _KEYED_METHODS: Final = frozenset({"State.Get", "State.Update", "State.CompareAndSet"})
 
 LIMITED_METHODS: Final = _KEYED_METHODS | {
-    *("State.Swap", "State.UpdateMany", "State.Delete", "State.List", "Streams.Append", "Streams.Read"),
+    *("State.Swap", "State.UpdateMany", "State.Delete", "State.List", "State.Select", "Streams.Append", "Streams.Read"),
     *("Actors.Invoke", "Actors.Publish", "Actors.Schedule", "Actors.Spawn", "Actors.Stop", "Actors.Delete"),
 }
 """The unary methods that programs call in bursts. Long polls, cancellations and administration are never limited."""

@@ -53,6 +53,7 @@ METHODS = {
     "State.Swap": entries.Swap,
     "State.Update": entries.UpdateOfAnExtendedEntry,
     **because("`twins` draws it", "State.Delete, State.Get, State.List, State.UpdateMany"),
+    **because("`twins` draws it", "State.AwaitSelect, State.Select"),
     **because("`twins` draws it", "Streams.Append, Streams.Follow, Streams.Read, Streams.Trim"),
     **because("a local read", "Actors.List, Actors.Calls, Actors.KeptCalls, Actors.FindWork, Actors.Probe"),
     **because("a local read", "Cluster.Members, Cluster.Status, Cluster.Explain, Cluster.Changes"),

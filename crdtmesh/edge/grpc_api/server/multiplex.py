@@ -41,7 +41,12 @@ Long polls do not count toward `IN_FLIGHT_MAX`, because the client's other calls
 absent members.
 """
 
-_LONG_POLL_METHODS: Final = ("crdtmesh.v1.Actors/Job", "crdtmesh.v1.State/AwaitLock", "crdtmesh.v1.Cluster/Sync")
+_LONG_POLL_METHODS: Final = (
+    "crdtmesh.v1.Actors/Job",
+    "crdtmesh.v1.State/AwaitLock",
+    "crdtmesh.v1.State/AwaitSelect",
+    "crdtmesh.v1.Cluster/Sync",
+)
 
 APART_CALLS_MIN: Final = 32
 """After this many batched calls, if they are at least half of those in flight, reading yields to the event loop.

@@ -136,7 +136,7 @@ func (x StateChange_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use StateChange_Kind.Descriptor instead.
 func (StateChange_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{23, 0}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{27, 0}
 }
 
 // All three fields identify an entry, because the same key may exist with two types.
@@ -384,7 +384,7 @@ type ListStateRequest struct {
 	// Only for the records of instances in the system `_mesh`: lists only those of these templates, by their stored names.
 	// A node of the previous release ignores it.
 	Templates []string `protobuf:"bytes,7,rep,name=templates,proto3" json:"templates,omitempty"`
-	// Session tokens, as in GetStateRequest. A node of the previous release ignores this field and the next.
+	// Session tokens, as in GetStateRequest.
 	After []string `protobuf:"bytes,8,rep,name=after,proto3" json:"after,omitempty"`
 	// Return session tokens.
 	WithTokens    bool `protobuf:"varint,9,opt,name=with_tokens,json=withTokens,proto3" json:"with_tokens,omitempty"`
@@ -547,6 +547,369 @@ func (x *ListStateResponse) GetTokens() []string {
 	return nil
 }
 
+type SelectRequest struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	System string                 `protobuf:"bytes,1,opt,name=system,proto3" json:"system,omitempty"`
+	Table  string                 `protobuf:"bytes,2,opt,name=table,proto3" json:"table,omitempty"`
+	// A row must meet all of them. Fields have their stored names.
+	Conditions []*RowCondition `protobuf:"bytes,3,rep,name=conditions,proto3" json:"conditions,omitempty"`
+	// Ties, and all rows if this is empty, are in the order of their keys as text. An ordered result has one page.
+	Order []*RowOrder `protobuf:"bytes,4,rep,name=order,proto3" json:"order,omitempty"`
+	// The most rows of all pages together.
+	Limit *uint32 `protobuf:"varint,5,opt,name=limit,proto3,oneof" json:"limit,omitempty"`
+	// From the previous page; empty for the first.
+	PageToken string `protobuf:"bytes,6,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	// The reader's schemas of the fields that it names, as in TableFormats. They come before the stored ones, and are
+	// not stored.
+	Formats map[string]string `protobuf:"bytes,7,rep,name=formats,proto3" json:"formats,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// As in the operations of a Row; empty without a class.
+	Known []string `protobuf:"bytes,8,rep,name=known,proto3" json:"known,omitempty"`
+	// Return the number of rows instead of the rows.
+	OnlyCount bool `protobuf:"varint,9,opt,name=only_count,json=onlyCount,proto3" json:"only_count,omitempty"`
+	// For AwaitSelect: the version of the result that the caller has; empty for none.
+	OtherThan string `protobuf:"bytes,10,opt,name=other_than,json=otherThan,proto3" json:"other_than,omitempty"`
+	// As in ListStateRequest.
+	Level        Level         `protobuf:"varint,11,opt,name=level,proto3,enum=crdtmesh.v1.Level" json:"level,omitempty"`
+	LevelOptions *LevelOptions `protobuf:"bytes,12,opt,name=level_options,json=levelOptions,proto3" json:"level_options,omitempty"`
+	// Session tokens, as in GetStateRequest.
+	After []string `protobuf:"bytes,13,rep,name=after,proto3" json:"after,omitempty"`
+	// Return session tokens.
+	WithTokens bool `protobuf:"varint,14,opt,name=with_tokens,json=withTokens,proto3" json:"with_tokens,omitempty"`
+	// For Select, instead of conditions: up to 1,000 keys, whose rows a node that is catching up fetches first. The
+	// response has a row for each of the first keys that fit a page, and `{}` for an absent one.
+	Keys          []string `protobuf:"bytes,15,rep,name=keys,proto3" json:"keys,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SelectRequest) Reset() {
+	*x = SelectRequest{}
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SelectRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SelectRequest) ProtoMessage() {}
+
+func (x *SelectRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SelectRequest.ProtoReflect.Descriptor instead.
+func (*SelectRequest) Descriptor() ([]byte, []int) {
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *SelectRequest) GetSystem() string {
+	if x != nil {
+		return x.System
+	}
+	return ""
+}
+
+func (x *SelectRequest) GetTable() string {
+	if x != nil {
+		return x.Table
+	}
+	return ""
+}
+
+func (x *SelectRequest) GetConditions() []*RowCondition {
+	if x != nil {
+		return x.Conditions
+	}
+	return nil
+}
+
+func (x *SelectRequest) GetOrder() []*RowOrder {
+	if x != nil {
+		return x.Order
+	}
+	return nil
+}
+
+func (x *SelectRequest) GetLimit() uint32 {
+	if x != nil && x.Limit != nil {
+		return *x.Limit
+	}
+	return 0
+}
+
+func (x *SelectRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
+func (x *SelectRequest) GetFormats() map[string]string {
+	if x != nil {
+		return x.Formats
+	}
+	return nil
+}
+
+func (x *SelectRequest) GetKnown() []string {
+	if x != nil {
+		return x.Known
+	}
+	return nil
+}
+
+func (x *SelectRequest) GetOnlyCount() bool {
+	if x != nil {
+		return x.OnlyCount
+	}
+	return false
+}
+
+func (x *SelectRequest) GetOtherThan() string {
+	if x != nil {
+		return x.OtherThan
+	}
+	return ""
+}
+
+func (x *SelectRequest) GetLevel() Level {
+	if x != nil {
+		return x.Level
+	}
+	return Level_LEVEL_DEFAULT
+}
+
+func (x *SelectRequest) GetLevelOptions() *LevelOptions {
+	if x != nil {
+		return x.LevelOptions
+	}
+	return nil
+}
+
+func (x *SelectRequest) GetAfter() []string {
+	if x != nil {
+		return x.After
+	}
+	return nil
+}
+
+func (x *SelectRequest) GetWithTokens() bool {
+	if x != nil {
+		return x.WithTokens
+	}
+	return false
+}
+
+func (x *SelectRequest) GetKeys() []string {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+type RowCondition struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Field string                 `protobuf:"bytes,1,opt,name=field,proto3" json:"field,omitempty"`
+	// One of `=`, `!=`, `<`, `<=`, `>`, `>=` and `in`.
+	Operator      string `protobuf:"bytes,2,opt,name=operator,proto3" json:"operator,omitempty"`
+	Value         *Data  `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RowCondition) Reset() {
+	*x = RowCondition{}
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RowCondition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RowCondition) ProtoMessage() {}
+
+func (x *RowCondition) ProtoReflect() protoreflect.Message {
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RowCondition.ProtoReflect.Descriptor instead.
+func (*RowCondition) Descriptor() ([]byte, []int) {
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *RowCondition) GetField() string {
+	if x != nil {
+		return x.Field
+	}
+	return ""
+}
+
+func (x *RowCondition) GetOperator() string {
+	if x != nil {
+		return x.Operator
+	}
+	return ""
+}
+
+func (x *RowCondition) GetValue() *Data {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
+type RowOrder struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Field         string                 `protobuf:"bytes,1,opt,name=field,proto3" json:"field,omitempty"`
+	Descending    bool                   `protobuf:"varint,2,opt,name=descending,proto3" json:"descending,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RowOrder) Reset() {
+	*x = RowOrder{}
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RowOrder) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RowOrder) ProtoMessage() {}
+
+func (x *RowOrder) ProtoReflect() protoreflect.Message {
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RowOrder.ProtoReflect.Descriptor instead.
+func (*RowOrder) Descriptor() ([]byte, []int) {
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *RowOrder) GetField() string {
+	if x != nil {
+		return x.Field
+	}
+	return ""
+}
+
+func (x *RowOrder) GetDescending() bool {
+	if x != nil {
+		return x.Descending
+	}
+	return false
+}
+
+type SelectResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A JSON array of rows, each as `crdtmesh table export` writes it.
+	Rows string `protobuf:"bytes,1,opt,name=rows,proto3" json:"rows,omitempty"`
+	// Empty on the last page.
+	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	// From AwaitSelect: a hash of the result, which is the same at every node.
+	Version string `protobuf:"bytes,3,opt,name=version,proto3" json:"version,omitempty"`
+	Count   uint64 `protobuf:"varint,4,opt,name=count,proto3" json:"count,omitempty"`
+	// If requested, a session token for each shard; see GetStateResponse.
+	Tokens        []string `protobuf:"bytes,5,rep,name=tokens,proto3" json:"tokens,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SelectResponse) Reset() {
+	*x = SelectResponse{}
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SelectResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SelectResponse) ProtoMessage() {}
+
+func (x *SelectResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SelectResponse.ProtoReflect.Descriptor instead.
+func (*SelectResponse) Descriptor() ([]byte, []int) {
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *SelectResponse) GetRows() string {
+	if x != nil {
+		return x.Rows
+	}
+	return ""
+}
+
+func (x *SelectResponse) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
+}
+
+func (x *SelectResponse) GetVersion() string {
+	if x != nil {
+		return x.Version
+	}
+	return ""
+}
+
+func (x *SelectResponse) GetCount() uint64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *SelectResponse) GetTokens() []string {
+	if x != nil {
+		return x.Tokens
+	}
+	return nil
+}
+
 type StateEntry struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Key           *StateKey              `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
@@ -557,7 +920,7 @@ type StateEntry struct {
 
 func (x *StateEntry) Reset() {
 	*x = StateEntry{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[5]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -569,7 +932,7 @@ func (x *StateEntry) String() string {
 func (*StateEntry) ProtoMessage() {}
 
 func (x *StateEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[5]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -582,7 +945,7 @@ func (x *StateEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateEntry.ProtoReflect.Descriptor instead.
 func (*StateEntry) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{5}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *StateEntry) GetKey() *StateKey {
@@ -609,7 +972,7 @@ type EntryUpdate struct {
 
 func (x *EntryUpdate) Reset() {
 	*x = EntryUpdate{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[6]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -621,7 +984,7 @@ func (x *EntryUpdate) String() string {
 func (*EntryUpdate) ProtoMessage() {}
 
 func (x *EntryUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[6]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -634,7 +997,7 @@ func (x *EntryUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntryUpdate.ProtoReflect.Descriptor instead.
 func (*EntryUpdate) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{6}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *EntryUpdate) GetKey() *StateKey {
@@ -680,7 +1043,7 @@ type UpdateStateRequest struct {
 
 func (x *UpdateStateRequest) Reset() {
 	*x = UpdateStateRequest{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[7]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -692,7 +1055,7 @@ func (x *UpdateStateRequest) String() string {
 func (*UpdateStateRequest) ProtoMessage() {}
 
 func (x *UpdateStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[7]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -705,7 +1068,7 @@ func (x *UpdateStateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateStateRequest.ProtoReflect.Descriptor instead.
 func (*UpdateStateRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{7}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *UpdateStateRequest) GetKey() *StateKey {
@@ -787,7 +1150,7 @@ type UpdateStateResponse struct {
 
 func (x *UpdateStateResponse) Reset() {
 	*x = UpdateStateResponse{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[8]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -799,7 +1162,7 @@ func (x *UpdateStateResponse) String() string {
 func (*UpdateStateResponse) ProtoMessage() {}
 
 func (x *UpdateStateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[8]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -812,7 +1175,7 @@ func (x *UpdateStateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateStateResponse.ProtoReflect.Descriptor instead.
 func (*UpdateStateResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{8}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *UpdateStateResponse) GetChanged() bool {
@@ -860,7 +1223,7 @@ type UpdateManyRequest struct {
 
 func (x *UpdateManyRequest) Reset() {
 	*x = UpdateManyRequest{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[9]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -872,7 +1235,7 @@ func (x *UpdateManyRequest) String() string {
 func (*UpdateManyRequest) ProtoMessage() {}
 
 func (x *UpdateManyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[9]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -885,7 +1248,7 @@ func (x *UpdateManyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateManyRequest.ProtoReflect.Descriptor instead.
 func (*UpdateManyRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{9}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *UpdateManyRequest) GetSystem() string {
@@ -946,7 +1309,7 @@ type TableFormats struct {
 
 func (x *TableFormats) Reset() {
 	*x = TableFormats{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[10]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -958,7 +1321,7 @@ func (x *TableFormats) String() string {
 func (*TableFormats) ProtoMessage() {}
 
 func (x *TableFormats) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[10]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -971,7 +1334,7 @@ func (x *TableFormats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableFormats.ProtoReflect.Descriptor instead.
 func (*TableFormats) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{10}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *TableFormats) GetTable() string {
@@ -1007,7 +1370,7 @@ type KeyUpdate struct {
 
 func (x *KeyUpdate) Reset() {
 	*x = KeyUpdate{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[11]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1019,7 +1382,7 @@ func (x *KeyUpdate) String() string {
 func (*KeyUpdate) ProtoMessage() {}
 
 func (x *KeyUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[11]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1032,7 +1395,7 @@ func (x *KeyUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyUpdate.ProtoReflect.Descriptor instead.
 func (*KeyUpdate) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{11}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *KeyUpdate) GetKey() string {
@@ -1068,7 +1431,7 @@ type UpdateManyResponse struct {
 
 func (x *UpdateManyResponse) Reset() {
 	*x = UpdateManyResponse{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[12]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1080,7 +1443,7 @@ func (x *UpdateManyResponse) String() string {
 func (*UpdateManyResponse) ProtoMessage() {}
 
 func (x *UpdateManyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[12]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1093,7 +1456,7 @@ func (x *UpdateManyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateManyResponse.ProtoReflect.Descriptor instead.
 func (*UpdateManyResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{12}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *UpdateManyResponse) GetResults() []*UpdateResult {
@@ -1126,7 +1489,7 @@ type UpdateResult struct {
 
 func (x *UpdateResult) Reset() {
 	*x = UpdateResult{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[13]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1138,7 +1501,7 @@ func (x *UpdateResult) String() string {
 func (*UpdateResult) ProtoMessage() {}
 
 func (x *UpdateResult) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[13]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1151,7 +1514,7 @@ func (x *UpdateResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateResult.ProtoReflect.Descriptor instead.
 func (*UpdateResult) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{13}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *UpdateResult) GetChanged() bool {
@@ -1203,7 +1566,7 @@ type DeleteStateRequest struct {
 
 func (x *DeleteStateRequest) Reset() {
 	*x = DeleteStateRequest{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[14]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1215,7 +1578,7 @@ func (x *DeleteStateRequest) String() string {
 func (*DeleteStateRequest) ProtoMessage() {}
 
 func (x *DeleteStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[14]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1228,7 +1591,7 @@ func (x *DeleteStateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteStateRequest.ProtoReflect.Descriptor instead.
 func (*DeleteStateRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{14}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *DeleteStateRequest) GetKey() *StateKey {
@@ -1271,7 +1634,7 @@ type DeleteStateResponse struct {
 
 func (x *DeleteStateResponse) Reset() {
 	*x = DeleteStateResponse{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[15]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1283,7 +1646,7 @@ func (x *DeleteStateResponse) String() string {
 func (*DeleteStateResponse) ProtoMessage() {}
 
 func (x *DeleteStateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[15]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1296,7 +1659,7 @@ func (x *DeleteStateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteStateResponse.ProtoReflect.Descriptor instead.
 func (*DeleteStateResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{15}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *DeleteStateResponse) GetFound() bool {
@@ -1336,7 +1699,7 @@ type CompareAndSetRequest struct {
 
 func (x *CompareAndSetRequest) Reset() {
 	*x = CompareAndSetRequest{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[16]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1348,7 +1711,7 @@ func (x *CompareAndSetRequest) String() string {
 func (*CompareAndSetRequest) ProtoMessage() {}
 
 func (x *CompareAndSetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[16]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1361,7 +1724,7 @@ func (x *CompareAndSetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompareAndSetRequest.ProtoReflect.Descriptor instead.
 func (*CompareAndSetRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{16}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *CompareAndSetRequest) GetKey() *StateKey {
@@ -1420,7 +1783,7 @@ type SwapRequest struct {
 
 func (x *SwapRequest) Reset() {
 	*x = SwapRequest{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[17]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1432,7 +1795,7 @@ func (x *SwapRequest) String() string {
 func (*SwapRequest) ProtoMessage() {}
 
 func (x *SwapRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[17]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1445,7 +1808,7 @@ func (x *SwapRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwapRequest.ProtoReflect.Descriptor instead.
 func (*SwapRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{17}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *SwapRequest) GetKey() *StateKey {
@@ -1501,7 +1864,7 @@ type SwapResponse struct {
 
 func (x *SwapResponse) Reset() {
 	*x = SwapResponse{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[18]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1513,7 +1876,7 @@ func (x *SwapResponse) String() string {
 func (*SwapResponse) ProtoMessage() {}
 
 func (x *SwapResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[18]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1526,7 +1889,7 @@ func (x *SwapResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwapResponse.ProtoReflect.Descriptor instead.
 func (*SwapResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{18}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *SwapResponse) GetApplied() bool {
@@ -1583,7 +1946,7 @@ type AwaitLockRequest struct {
 
 func (x *AwaitLockRequest) Reset() {
 	*x = AwaitLockRequest{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[19]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1595,7 +1958,7 @@ func (x *AwaitLockRequest) String() string {
 func (*AwaitLockRequest) ProtoMessage() {}
 
 func (x *AwaitLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[19]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1608,7 +1971,7 @@ func (x *AwaitLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitLockRequest.ProtoReflect.Descriptor instead.
 func (*AwaitLockRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{19}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *AwaitLockRequest) GetSystem() string {
@@ -1665,7 +2028,7 @@ type AwaitLockResponse struct {
 
 func (x *AwaitLockResponse) Reset() {
 	*x = AwaitLockResponse{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[20]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1677,7 +2040,7 @@ func (x *AwaitLockResponse) String() string {
 func (*AwaitLockResponse) ProtoMessage() {}
 
 func (x *AwaitLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[20]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1690,7 +2053,7 @@ func (x *AwaitLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitLockResponse.ProtoReflect.Descriptor instead.
 func (*AwaitLockResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{20}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *AwaitLockResponse) GetAttempt() *SwapResponse {
@@ -1733,7 +2096,7 @@ type WatchStateRequest struct {
 
 func (x *WatchStateRequest) Reset() {
 	*x = WatchStateRequest{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[21]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1745,7 +2108,7 @@ func (x *WatchStateRequest) String() string {
 func (*WatchStateRequest) ProtoMessage() {}
 
 func (x *WatchStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[21]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1758,7 +2121,7 @@ func (x *WatchStateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchStateRequest.ProtoReflect.Descriptor instead.
 func (*WatchStateRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{21}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *WatchStateRequest) GetSystem() string {
@@ -1861,7 +2224,7 @@ type WatchStateResponse struct {
 
 func (x *WatchStateResponse) Reset() {
 	*x = WatchStateResponse{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[22]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1873,7 +2236,7 @@ func (x *WatchStateResponse) String() string {
 func (*WatchStateResponse) ProtoMessage() {}
 
 func (x *WatchStateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[22]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1886,7 +2249,7 @@ func (x *WatchStateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchStateResponse.ProtoReflect.Descriptor instead.
 func (*WatchStateResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{22}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *WatchStateResponse) GetSnapshotBegins() SnapshotReason {
@@ -1946,7 +2309,7 @@ type StateChange struct {
 
 func (x *StateChange) Reset() {
 	*x = StateChange{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[23]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1958,7 +2321,7 @@ func (x *StateChange) String() string {
 func (*StateChange) ProtoMessage() {}
 
 func (x *StateChange) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[23]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1971,7 +2334,7 @@ func (x *StateChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateChange.ProtoReflect.Descriptor instead.
 func (*StateChange) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{23}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *StateChange) GetKind() StateChange_Kind {
@@ -2040,7 +2403,7 @@ type SetDifference struct {
 
 func (x *SetDifference) Reset() {
 	*x = SetDifference{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[24]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2052,7 +2415,7 @@ func (x *SetDifference) String() string {
 func (*SetDifference) ProtoMessage() {}
 
 func (x *SetDifference) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[24]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2065,7 +2428,7 @@ func (x *SetDifference) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDifference.ProtoReflect.Descriptor instead.
 func (*SetDifference) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{24}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *SetDifference) GetAdded() []*Data {
@@ -2091,7 +2454,7 @@ type MapDifference struct {
 
 func (x *MapDifference) Reset() {
 	*x = MapDifference{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[25]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2103,7 +2466,7 @@ func (x *MapDifference) String() string {
 func (*MapDifference) ProtoMessage() {}
 
 func (x *MapDifference) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[25]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2116,7 +2479,7 @@ func (x *MapDifference) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MapDifference.ProtoReflect.Descriptor instead.
 func (*MapDifference) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{25}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *MapDifference) GetKeys() []*KeyDifference {
@@ -2139,7 +2502,7 @@ type KeyDifference struct {
 
 func (x *KeyDifference) Reset() {
 	*x = KeyDifference{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[26]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2151,7 +2514,7 @@ func (x *KeyDifference) String() string {
 func (*KeyDifference) ProtoMessage() {}
 
 func (x *KeyDifference) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[26]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2164,7 +2527,7 @@ func (x *KeyDifference) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyDifference.ProtoReflect.Descriptor instead.
 func (*KeyDifference) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{26}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *KeyDifference) GetKey() string {
@@ -2198,7 +2561,7 @@ type FlushWatchRequest struct {
 
 func (x *FlushWatchRequest) Reset() {
 	*x = FlushWatchRequest{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[27]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2210,7 +2573,7 @@ func (x *FlushWatchRequest) String() string {
 func (*FlushWatchRequest) ProtoMessage() {}
 
 func (x *FlushWatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[27]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2223,7 +2586,7 @@ func (x *FlushWatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FlushWatchRequest.ProtoReflect.Descriptor instead.
 func (*FlushWatchRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{27}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *FlushWatchRequest) GetResumeToken() string {
@@ -2245,7 +2608,7 @@ type FlushWatchResponse struct {
 
 func (x *FlushWatchResponse) Reset() {
 	*x = FlushWatchResponse{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[28]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2257,7 +2620,7 @@ func (x *FlushWatchResponse) String() string {
 func (*FlushWatchResponse) ProtoMessage() {}
 
 func (x *FlushWatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[28]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2270,7 +2633,7 @@ func (x *FlushWatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FlushWatchResponse.ProtoReflect.Descriptor instead.
 func (*FlushWatchResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{28}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *FlushWatchResponse) GetFound() bool {
@@ -2325,7 +2688,49 @@ const file_crdtmesh_v1_state_proto_rawDesc = "" +
 	"\x11ListStateResponse\x121\n" +
 	"\aentries\x18\x01 \x03(\v2\x17.crdtmesh.v1.StateEntryR\aentries\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x16\n" +
-	"\x06tokens\x18\x03 \x03(\tR\x06tokens\"_\n" +
+	"\x06tokens\x18\x03 \x03(\tR\x06tokens\"\xf1\x04\n" +
+	"\rSelectRequest\x12\x16\n" +
+	"\x06system\x18\x01 \x01(\tR\x06system\x12\x14\n" +
+	"\x05table\x18\x02 \x01(\tR\x05table\x129\n" +
+	"\n" +
+	"conditions\x18\x03 \x03(\v2\x19.crdtmesh.v1.RowConditionR\n" +
+	"conditions\x12+\n" +
+	"\x05order\x18\x04 \x03(\v2\x15.crdtmesh.v1.RowOrderR\x05order\x12\x19\n" +
+	"\x05limit\x18\x05 \x01(\rH\x00R\x05limit\x88\x01\x01\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x06 \x01(\tR\tpageToken\x12A\n" +
+	"\aformats\x18\a \x03(\v2'.crdtmesh.v1.SelectRequest.FormatsEntryR\aformats\x12\x14\n" +
+	"\x05known\x18\b \x03(\tR\x05known\x12\x1d\n" +
+	"\n" +
+	"only_count\x18\t \x01(\bR\tonlyCount\x12\x1d\n" +
+	"\n" +
+	"other_than\x18\n" +
+	" \x01(\tR\totherThan\x12(\n" +
+	"\x05level\x18\v \x01(\x0e2\x12.crdtmesh.v1.LevelR\x05level\x12>\n" +
+	"\rlevel_options\x18\f \x01(\v2\x19.crdtmesh.v1.LevelOptionsR\flevelOptions\x12\x14\n" +
+	"\x05after\x18\r \x03(\tR\x05after\x12\x1f\n" +
+	"\vwith_tokens\x18\x0e \x01(\bR\n" +
+	"withTokens\x12\x12\n" +
+	"\x04keys\x18\x0f \x03(\tR\x04keys\x1a:\n" +
+	"\fFormatsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\b\n" +
+	"\x06_limit\"i\n" +
+	"\fRowCondition\x12\x14\n" +
+	"\x05field\x18\x01 \x01(\tR\x05field\x12\x1a\n" +
+	"\boperator\x18\x02 \x01(\tR\boperator\x12'\n" +
+	"\x05value\x18\x03 \x01(\v2\x11.crdtmesh.v1.DataR\x05value\"@\n" +
+	"\bRowOrder\x12\x14\n" +
+	"\x05field\x18\x01 \x01(\tR\x05field\x12\x1e\n" +
+	"\n" +
+	"descending\x18\x02 \x01(\bR\n" +
+	"descending\"\x94\x01\n" +
+	"\x0eSelectResponse\x12\x12\n" +
+	"\x04rows\x18\x01 \x01(\tR\x04rows\x12&\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x18\n" +
+	"\aversion\x18\x03 \x01(\tR\aversion\x12\x14\n" +
+	"\x05count\x18\x04 \x01(\x04R\x05count\x12\x16\n" +
+	"\x06tokens\x18\x05 \x03(\tR\x06tokens\"_\n" +
 	"\n" +
 	"StateEntry\x12'\n" +
 	"\x03key\x18\x01 \x01(\v2\x15.crdtmesh.v1.StateKeyR\x03key\x12(\n" +
@@ -2469,10 +2874,12 @@ const file_crdtmesh_v1_state_proto_rawDesc = "" +
 	"\x0eSNAPSHOT_FIRST\x10\x01\x12\x17\n" +
 	"\x13SNAPSHOT_OTHER_NODE\x10\x02\x12\x14\n" +
 	"\x10SNAPSHOT_EXPIRED\x10\x03\x12\x1c\n" +
-	"\x18SNAPSHOT_OTHER_SELECTION\x10\x042\xee\x05\n" +
+	"\x18SNAPSHOT_OTHER_SELECTION\x10\x042\xf9\x06\n" +
 	"\x05State\x12B\n" +
 	"\x03Get\x12\x1c.crdtmesh.v1.GetStateRequest\x1a\x1d.crdtmesh.v1.GetStateResponse\x12E\n" +
-	"\x04List\x12\x1d.crdtmesh.v1.ListStateRequest\x1a\x1e.crdtmesh.v1.ListStateResponse\x12K\n" +
+	"\x04List\x12\x1d.crdtmesh.v1.ListStateRequest\x1a\x1e.crdtmesh.v1.ListStateResponse\x12A\n" +
+	"\x06Select\x12\x1a.crdtmesh.v1.SelectRequest\x1a\x1b.crdtmesh.v1.SelectResponse\x12F\n" +
+	"\vAwaitSelect\x12\x1a.crdtmesh.v1.SelectRequest\x1a\x1b.crdtmesh.v1.SelectResponse\x12K\n" +
 	"\x06Update\x12\x1f.crdtmesh.v1.UpdateStateRequest\x1a .crdtmesh.v1.UpdateStateResponse\x12M\n" +
 	"\n" +
 	"UpdateMany\x12\x1e.crdtmesh.v1.UpdateManyRequest\x1a\x1f.crdtmesh.v1.UpdateManyResponse\x12K\n" +
@@ -2497,7 +2904,7 @@ func file_crdtmesh_v1_state_proto_rawDescGZIP() []byte {
 }
 
 var file_crdtmesh_v1_state_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_crdtmesh_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
+var file_crdtmesh_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
 var file_crdtmesh_v1_state_proto_goTypes = []any{
 	(SnapshotReason)(0),          // 0: crdtmesh.v1.SnapshotReason
 	(StateChange_Kind)(0),        // 1: crdtmesh.v1.StateChange.Kind
@@ -2506,118 +2913,133 @@ var file_crdtmesh_v1_state_proto_goTypes = []any{
 	(*GetStateResponse)(nil),     // 4: crdtmesh.v1.GetStateResponse
 	(*ListStateRequest)(nil),     // 5: crdtmesh.v1.ListStateRequest
 	(*ListStateResponse)(nil),    // 6: crdtmesh.v1.ListStateResponse
-	(*StateEntry)(nil),           // 7: crdtmesh.v1.StateEntry
-	(*EntryUpdate)(nil),          // 8: crdtmesh.v1.EntryUpdate
-	(*UpdateStateRequest)(nil),   // 9: crdtmesh.v1.UpdateStateRequest
-	(*UpdateStateResponse)(nil),  // 10: crdtmesh.v1.UpdateStateResponse
-	(*UpdateManyRequest)(nil),    // 11: crdtmesh.v1.UpdateManyRequest
-	(*TableFormats)(nil),         // 12: crdtmesh.v1.TableFormats
-	(*KeyUpdate)(nil),            // 13: crdtmesh.v1.KeyUpdate
-	(*UpdateManyResponse)(nil),   // 14: crdtmesh.v1.UpdateManyResponse
-	(*UpdateResult)(nil),         // 15: crdtmesh.v1.UpdateResult
-	(*DeleteStateRequest)(nil),   // 16: crdtmesh.v1.DeleteStateRequest
-	(*DeleteStateResponse)(nil),  // 17: crdtmesh.v1.DeleteStateResponse
-	(*CompareAndSetRequest)(nil), // 18: crdtmesh.v1.CompareAndSetRequest
-	(*SwapRequest)(nil),          // 19: crdtmesh.v1.SwapRequest
-	(*SwapResponse)(nil),         // 20: crdtmesh.v1.SwapResponse
-	(*AwaitLockRequest)(nil),     // 21: crdtmesh.v1.AwaitLockRequest
-	(*AwaitLockResponse)(nil),    // 22: crdtmesh.v1.AwaitLockResponse
-	(*WatchStateRequest)(nil),    // 23: crdtmesh.v1.WatchStateRequest
-	(*WatchStateResponse)(nil),   // 24: crdtmesh.v1.WatchStateResponse
-	(*StateChange)(nil),          // 25: crdtmesh.v1.StateChange
-	(*SetDifference)(nil),        // 26: crdtmesh.v1.SetDifference
-	(*MapDifference)(nil),        // 27: crdtmesh.v1.MapDifference
-	(*KeyDifference)(nil),        // 28: crdtmesh.v1.KeyDifference
-	(*FlushWatchRequest)(nil),    // 29: crdtmesh.v1.FlushWatchRequest
-	(*FlushWatchResponse)(nil),   // 30: crdtmesh.v1.FlushWatchResponse
-	nil,                          // 31: crdtmesh.v1.TableFormats.FieldsEntry
-	(Level)(0),                   // 32: crdtmesh.v1.Level
-	(*LevelOptions)(nil),         // 33: crdtmesh.v1.LevelOptions
-	(*Data)(nil),                 // 34: crdtmesh.v1.Data
-	(*Value)(nil),                // 35: crdtmesh.v1.Value
-	(*Mutations)(nil),            // 36: crdtmesh.v1.Mutations
-	(ErrorCode)(0),               // 37: crdtmesh.v1.ErrorCode
-	(Outcome)(0),                 // 38: crdtmesh.v1.Outcome
+	(*SelectRequest)(nil),        // 7: crdtmesh.v1.SelectRequest
+	(*RowCondition)(nil),         // 8: crdtmesh.v1.RowCondition
+	(*RowOrder)(nil),             // 9: crdtmesh.v1.RowOrder
+	(*SelectResponse)(nil),       // 10: crdtmesh.v1.SelectResponse
+	(*StateEntry)(nil),           // 11: crdtmesh.v1.StateEntry
+	(*EntryUpdate)(nil),          // 12: crdtmesh.v1.EntryUpdate
+	(*UpdateStateRequest)(nil),   // 13: crdtmesh.v1.UpdateStateRequest
+	(*UpdateStateResponse)(nil),  // 14: crdtmesh.v1.UpdateStateResponse
+	(*UpdateManyRequest)(nil),    // 15: crdtmesh.v1.UpdateManyRequest
+	(*TableFormats)(nil),         // 16: crdtmesh.v1.TableFormats
+	(*KeyUpdate)(nil),            // 17: crdtmesh.v1.KeyUpdate
+	(*UpdateManyResponse)(nil),   // 18: crdtmesh.v1.UpdateManyResponse
+	(*UpdateResult)(nil),         // 19: crdtmesh.v1.UpdateResult
+	(*DeleteStateRequest)(nil),   // 20: crdtmesh.v1.DeleteStateRequest
+	(*DeleteStateResponse)(nil),  // 21: crdtmesh.v1.DeleteStateResponse
+	(*CompareAndSetRequest)(nil), // 22: crdtmesh.v1.CompareAndSetRequest
+	(*SwapRequest)(nil),          // 23: crdtmesh.v1.SwapRequest
+	(*SwapResponse)(nil),         // 24: crdtmesh.v1.SwapResponse
+	(*AwaitLockRequest)(nil),     // 25: crdtmesh.v1.AwaitLockRequest
+	(*AwaitLockResponse)(nil),    // 26: crdtmesh.v1.AwaitLockResponse
+	(*WatchStateRequest)(nil),    // 27: crdtmesh.v1.WatchStateRequest
+	(*WatchStateResponse)(nil),   // 28: crdtmesh.v1.WatchStateResponse
+	(*StateChange)(nil),          // 29: crdtmesh.v1.StateChange
+	(*SetDifference)(nil),        // 30: crdtmesh.v1.SetDifference
+	(*MapDifference)(nil),        // 31: crdtmesh.v1.MapDifference
+	(*KeyDifference)(nil),        // 32: crdtmesh.v1.KeyDifference
+	(*FlushWatchRequest)(nil),    // 33: crdtmesh.v1.FlushWatchRequest
+	(*FlushWatchResponse)(nil),   // 34: crdtmesh.v1.FlushWatchResponse
+	nil,                          // 35: crdtmesh.v1.SelectRequest.FormatsEntry
+	nil,                          // 36: crdtmesh.v1.TableFormats.FieldsEntry
+	(Level)(0),                   // 37: crdtmesh.v1.Level
+	(*LevelOptions)(nil),         // 38: crdtmesh.v1.LevelOptions
+	(*Data)(nil),                 // 39: crdtmesh.v1.Data
+	(*Value)(nil),                // 40: crdtmesh.v1.Value
+	(*Mutations)(nil),            // 41: crdtmesh.v1.Mutations
+	(ErrorCode)(0),               // 42: crdtmesh.v1.ErrorCode
+	(Outcome)(0),                 // 43: crdtmesh.v1.Outcome
 }
 var file_crdtmesh_v1_state_proto_depIdxs = []int32{
 	2,  // 0: crdtmesh.v1.GetStateRequest.key:type_name -> crdtmesh.v1.StateKey
-	32, // 1: crdtmesh.v1.GetStateRequest.level:type_name -> crdtmesh.v1.Level
-	33, // 2: crdtmesh.v1.GetStateRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
-	34, // 3: crdtmesh.v1.GetStateRequest.parts:type_name -> crdtmesh.v1.Data
+	37, // 1: crdtmesh.v1.GetStateRequest.level:type_name -> crdtmesh.v1.Level
+	38, // 2: crdtmesh.v1.GetStateRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
+	39, // 3: crdtmesh.v1.GetStateRequest.parts:type_name -> crdtmesh.v1.Data
 	2,  // 4: crdtmesh.v1.GetStateResponse.key:type_name -> crdtmesh.v1.StateKey
-	35, // 5: crdtmesh.v1.GetStateResponse.value:type_name -> crdtmesh.v1.Value
-	32, // 6: crdtmesh.v1.ListStateRequest.level:type_name -> crdtmesh.v1.Level
-	33, // 7: crdtmesh.v1.ListStateRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
-	7,  // 8: crdtmesh.v1.ListStateResponse.entries:type_name -> crdtmesh.v1.StateEntry
-	2,  // 9: crdtmesh.v1.StateEntry.key:type_name -> crdtmesh.v1.StateKey
-	35, // 10: crdtmesh.v1.StateEntry.value:type_name -> crdtmesh.v1.Value
-	2,  // 11: crdtmesh.v1.EntryUpdate.key:type_name -> crdtmesh.v1.StateKey
-	36, // 12: crdtmesh.v1.EntryUpdate.mutations:type_name -> crdtmesh.v1.Mutations
-	2,  // 13: crdtmesh.v1.UpdateStateRequest.key:type_name -> crdtmesh.v1.StateKey
-	36, // 14: crdtmesh.v1.UpdateStateRequest.mutations:type_name -> crdtmesh.v1.Mutations
-	32, // 15: crdtmesh.v1.UpdateStateRequest.level:type_name -> crdtmesh.v1.Level
-	33, // 16: crdtmesh.v1.UpdateStateRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
-	8,  // 17: crdtmesh.v1.UpdateStateRequest.others:type_name -> crdtmesh.v1.EntryUpdate
-	35, // 18: crdtmesh.v1.UpdateStateResponse.value:type_name -> crdtmesh.v1.Value
-	35, // 19: crdtmesh.v1.UpdateStateResponse.other_values:type_name -> crdtmesh.v1.Value
-	13, // 20: crdtmesh.v1.UpdateManyRequest.updates:type_name -> crdtmesh.v1.KeyUpdate
-	32, // 21: crdtmesh.v1.UpdateManyRequest.level:type_name -> crdtmesh.v1.Level
-	33, // 22: crdtmesh.v1.UpdateManyRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
-	12, // 23: crdtmesh.v1.UpdateManyRequest.formats:type_name -> crdtmesh.v1.TableFormats
-	31, // 24: crdtmesh.v1.TableFormats.fields:type_name -> crdtmesh.v1.TableFormats.FieldsEntry
-	36, // 25: crdtmesh.v1.KeyUpdate.mutations:type_name -> crdtmesh.v1.Mutations
-	15, // 26: crdtmesh.v1.UpdateManyResponse.results:type_name -> crdtmesh.v1.UpdateResult
-	37, // 27: crdtmesh.v1.UpdateResult.code:type_name -> crdtmesh.v1.ErrorCode
-	38, // 28: crdtmesh.v1.UpdateResult.outcome:type_name -> crdtmesh.v1.Outcome
-	2,  // 29: crdtmesh.v1.DeleteStateRequest.key:type_name -> crdtmesh.v1.StateKey
-	32, // 30: crdtmesh.v1.DeleteStateRequest.level:type_name -> crdtmesh.v1.Level
-	33, // 31: crdtmesh.v1.DeleteStateRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
-	2,  // 32: crdtmesh.v1.CompareAndSetRequest.key:type_name -> crdtmesh.v1.StateKey
-	34, // 33: crdtmesh.v1.CompareAndSetRequest.expected:type_name -> crdtmesh.v1.Data
-	34, // 34: crdtmesh.v1.CompareAndSetRequest.value:type_name -> crdtmesh.v1.Data
-	2,  // 35: crdtmesh.v1.SwapRequest.key:type_name -> crdtmesh.v1.StateKey
-	34, // 36: crdtmesh.v1.SwapRequest.value:type_name -> crdtmesh.v1.Data
-	34, // 37: crdtmesh.v1.SwapResponse.value:type_name -> crdtmesh.v1.Data
-	34, // 38: crdtmesh.v1.SwapResponse.previous:type_name -> crdtmesh.v1.Data
-	20, // 39: crdtmesh.v1.AwaitLockResponse.attempt:type_name -> crdtmesh.v1.SwapResponse
-	0,  // 40: crdtmesh.v1.WatchStateResponse.snapshot_begins:type_name -> crdtmesh.v1.SnapshotReason
-	25, // 41: crdtmesh.v1.WatchStateResponse.changes:type_name -> crdtmesh.v1.StateChange
-	1,  // 42: crdtmesh.v1.StateChange.kind:type_name -> crdtmesh.v1.StateChange.Kind
-	2,  // 43: crdtmesh.v1.StateChange.key:type_name -> crdtmesh.v1.StateKey
-	35, // 44: crdtmesh.v1.StateChange.value:type_name -> crdtmesh.v1.Value
-	35, // 45: crdtmesh.v1.StateChange.old_value:type_name -> crdtmesh.v1.Value
-	26, // 46: crdtmesh.v1.StateChange.set:type_name -> crdtmesh.v1.SetDifference
-	27, // 47: crdtmesh.v1.StateChange.map:type_name -> crdtmesh.v1.MapDifference
-	34, // 48: crdtmesh.v1.SetDifference.added:type_name -> crdtmesh.v1.Data
-	34, // 49: crdtmesh.v1.SetDifference.removed:type_name -> crdtmesh.v1.Data
-	28, // 50: crdtmesh.v1.MapDifference.keys:type_name -> crdtmesh.v1.KeyDifference
-	34, // 51: crdtmesh.v1.KeyDifference.old_value:type_name -> crdtmesh.v1.Data
-	34, // 52: crdtmesh.v1.KeyDifference.new_value:type_name -> crdtmesh.v1.Data
-	3,  // 53: crdtmesh.v1.State.Get:input_type -> crdtmesh.v1.GetStateRequest
-	5,  // 54: crdtmesh.v1.State.List:input_type -> crdtmesh.v1.ListStateRequest
-	9,  // 55: crdtmesh.v1.State.Update:input_type -> crdtmesh.v1.UpdateStateRequest
-	11, // 56: crdtmesh.v1.State.UpdateMany:input_type -> crdtmesh.v1.UpdateManyRequest
-	16, // 57: crdtmesh.v1.State.Delete:input_type -> crdtmesh.v1.DeleteStateRequest
-	18, // 58: crdtmesh.v1.State.CompareAndSet:input_type -> crdtmesh.v1.CompareAndSetRequest
-	19, // 59: crdtmesh.v1.State.Swap:input_type -> crdtmesh.v1.SwapRequest
-	21, // 60: crdtmesh.v1.State.AwaitLock:input_type -> crdtmesh.v1.AwaitLockRequest
-	23, // 61: crdtmesh.v1.State.Watch:input_type -> crdtmesh.v1.WatchStateRequest
-	29, // 62: crdtmesh.v1.State.FlushWatch:input_type -> crdtmesh.v1.FlushWatchRequest
-	4,  // 63: crdtmesh.v1.State.Get:output_type -> crdtmesh.v1.GetStateResponse
-	6,  // 64: crdtmesh.v1.State.List:output_type -> crdtmesh.v1.ListStateResponse
-	10, // 65: crdtmesh.v1.State.Update:output_type -> crdtmesh.v1.UpdateStateResponse
-	14, // 66: crdtmesh.v1.State.UpdateMany:output_type -> crdtmesh.v1.UpdateManyResponse
-	17, // 67: crdtmesh.v1.State.Delete:output_type -> crdtmesh.v1.DeleteStateResponse
-	20, // 68: crdtmesh.v1.State.CompareAndSet:output_type -> crdtmesh.v1.SwapResponse
-	20, // 69: crdtmesh.v1.State.Swap:output_type -> crdtmesh.v1.SwapResponse
-	22, // 70: crdtmesh.v1.State.AwaitLock:output_type -> crdtmesh.v1.AwaitLockResponse
-	24, // 71: crdtmesh.v1.State.Watch:output_type -> crdtmesh.v1.WatchStateResponse
-	30, // 72: crdtmesh.v1.State.FlushWatch:output_type -> crdtmesh.v1.FlushWatchResponse
-	63, // [63:73] is the sub-list for method output_type
-	53, // [53:63] is the sub-list for method input_type
-	53, // [53:53] is the sub-list for extension type_name
-	53, // [53:53] is the sub-list for extension extendee
-	0,  // [0:53] is the sub-list for field type_name
+	40, // 5: crdtmesh.v1.GetStateResponse.value:type_name -> crdtmesh.v1.Value
+	37, // 6: crdtmesh.v1.ListStateRequest.level:type_name -> crdtmesh.v1.Level
+	38, // 7: crdtmesh.v1.ListStateRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
+	11, // 8: crdtmesh.v1.ListStateResponse.entries:type_name -> crdtmesh.v1.StateEntry
+	8,  // 9: crdtmesh.v1.SelectRequest.conditions:type_name -> crdtmesh.v1.RowCondition
+	9,  // 10: crdtmesh.v1.SelectRequest.order:type_name -> crdtmesh.v1.RowOrder
+	35, // 11: crdtmesh.v1.SelectRequest.formats:type_name -> crdtmesh.v1.SelectRequest.FormatsEntry
+	37, // 12: crdtmesh.v1.SelectRequest.level:type_name -> crdtmesh.v1.Level
+	38, // 13: crdtmesh.v1.SelectRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
+	39, // 14: crdtmesh.v1.RowCondition.value:type_name -> crdtmesh.v1.Data
+	2,  // 15: crdtmesh.v1.StateEntry.key:type_name -> crdtmesh.v1.StateKey
+	40, // 16: crdtmesh.v1.StateEntry.value:type_name -> crdtmesh.v1.Value
+	2,  // 17: crdtmesh.v1.EntryUpdate.key:type_name -> crdtmesh.v1.StateKey
+	41, // 18: crdtmesh.v1.EntryUpdate.mutations:type_name -> crdtmesh.v1.Mutations
+	2,  // 19: crdtmesh.v1.UpdateStateRequest.key:type_name -> crdtmesh.v1.StateKey
+	41, // 20: crdtmesh.v1.UpdateStateRequest.mutations:type_name -> crdtmesh.v1.Mutations
+	37, // 21: crdtmesh.v1.UpdateStateRequest.level:type_name -> crdtmesh.v1.Level
+	38, // 22: crdtmesh.v1.UpdateStateRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
+	12, // 23: crdtmesh.v1.UpdateStateRequest.others:type_name -> crdtmesh.v1.EntryUpdate
+	40, // 24: crdtmesh.v1.UpdateStateResponse.value:type_name -> crdtmesh.v1.Value
+	40, // 25: crdtmesh.v1.UpdateStateResponse.other_values:type_name -> crdtmesh.v1.Value
+	17, // 26: crdtmesh.v1.UpdateManyRequest.updates:type_name -> crdtmesh.v1.KeyUpdate
+	37, // 27: crdtmesh.v1.UpdateManyRequest.level:type_name -> crdtmesh.v1.Level
+	38, // 28: crdtmesh.v1.UpdateManyRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
+	16, // 29: crdtmesh.v1.UpdateManyRequest.formats:type_name -> crdtmesh.v1.TableFormats
+	36, // 30: crdtmesh.v1.TableFormats.fields:type_name -> crdtmesh.v1.TableFormats.FieldsEntry
+	41, // 31: crdtmesh.v1.KeyUpdate.mutations:type_name -> crdtmesh.v1.Mutations
+	19, // 32: crdtmesh.v1.UpdateManyResponse.results:type_name -> crdtmesh.v1.UpdateResult
+	42, // 33: crdtmesh.v1.UpdateResult.code:type_name -> crdtmesh.v1.ErrorCode
+	43, // 34: crdtmesh.v1.UpdateResult.outcome:type_name -> crdtmesh.v1.Outcome
+	2,  // 35: crdtmesh.v1.DeleteStateRequest.key:type_name -> crdtmesh.v1.StateKey
+	37, // 36: crdtmesh.v1.DeleteStateRequest.level:type_name -> crdtmesh.v1.Level
+	38, // 37: crdtmesh.v1.DeleteStateRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
+	2,  // 38: crdtmesh.v1.CompareAndSetRequest.key:type_name -> crdtmesh.v1.StateKey
+	39, // 39: crdtmesh.v1.CompareAndSetRequest.expected:type_name -> crdtmesh.v1.Data
+	39, // 40: crdtmesh.v1.CompareAndSetRequest.value:type_name -> crdtmesh.v1.Data
+	2,  // 41: crdtmesh.v1.SwapRequest.key:type_name -> crdtmesh.v1.StateKey
+	39, // 42: crdtmesh.v1.SwapRequest.value:type_name -> crdtmesh.v1.Data
+	39, // 43: crdtmesh.v1.SwapResponse.value:type_name -> crdtmesh.v1.Data
+	39, // 44: crdtmesh.v1.SwapResponse.previous:type_name -> crdtmesh.v1.Data
+	24, // 45: crdtmesh.v1.AwaitLockResponse.attempt:type_name -> crdtmesh.v1.SwapResponse
+	0,  // 46: crdtmesh.v1.WatchStateResponse.snapshot_begins:type_name -> crdtmesh.v1.SnapshotReason
+	29, // 47: crdtmesh.v1.WatchStateResponse.changes:type_name -> crdtmesh.v1.StateChange
+	1,  // 48: crdtmesh.v1.StateChange.kind:type_name -> crdtmesh.v1.StateChange.Kind
+	2,  // 49: crdtmesh.v1.StateChange.key:type_name -> crdtmesh.v1.StateKey
+	40, // 50: crdtmesh.v1.StateChange.value:type_name -> crdtmesh.v1.Value
+	40, // 51: crdtmesh.v1.StateChange.old_value:type_name -> crdtmesh.v1.Value
+	30, // 52: crdtmesh.v1.StateChange.set:type_name -> crdtmesh.v1.SetDifference
+	31, // 53: crdtmesh.v1.StateChange.map:type_name -> crdtmesh.v1.MapDifference
+	39, // 54: crdtmesh.v1.SetDifference.added:type_name -> crdtmesh.v1.Data
+	39, // 55: crdtmesh.v1.SetDifference.removed:type_name -> crdtmesh.v1.Data
+	32, // 56: crdtmesh.v1.MapDifference.keys:type_name -> crdtmesh.v1.KeyDifference
+	39, // 57: crdtmesh.v1.KeyDifference.old_value:type_name -> crdtmesh.v1.Data
+	39, // 58: crdtmesh.v1.KeyDifference.new_value:type_name -> crdtmesh.v1.Data
+	3,  // 59: crdtmesh.v1.State.Get:input_type -> crdtmesh.v1.GetStateRequest
+	5,  // 60: crdtmesh.v1.State.List:input_type -> crdtmesh.v1.ListStateRequest
+	7,  // 61: crdtmesh.v1.State.Select:input_type -> crdtmesh.v1.SelectRequest
+	7,  // 62: crdtmesh.v1.State.AwaitSelect:input_type -> crdtmesh.v1.SelectRequest
+	13, // 63: crdtmesh.v1.State.Update:input_type -> crdtmesh.v1.UpdateStateRequest
+	15, // 64: crdtmesh.v1.State.UpdateMany:input_type -> crdtmesh.v1.UpdateManyRequest
+	20, // 65: crdtmesh.v1.State.Delete:input_type -> crdtmesh.v1.DeleteStateRequest
+	22, // 66: crdtmesh.v1.State.CompareAndSet:input_type -> crdtmesh.v1.CompareAndSetRequest
+	23, // 67: crdtmesh.v1.State.Swap:input_type -> crdtmesh.v1.SwapRequest
+	25, // 68: crdtmesh.v1.State.AwaitLock:input_type -> crdtmesh.v1.AwaitLockRequest
+	27, // 69: crdtmesh.v1.State.Watch:input_type -> crdtmesh.v1.WatchStateRequest
+	33, // 70: crdtmesh.v1.State.FlushWatch:input_type -> crdtmesh.v1.FlushWatchRequest
+	4,  // 71: crdtmesh.v1.State.Get:output_type -> crdtmesh.v1.GetStateResponse
+	6,  // 72: crdtmesh.v1.State.List:output_type -> crdtmesh.v1.ListStateResponse
+	10, // 73: crdtmesh.v1.State.Select:output_type -> crdtmesh.v1.SelectResponse
+	10, // 74: crdtmesh.v1.State.AwaitSelect:output_type -> crdtmesh.v1.SelectResponse
+	14, // 75: crdtmesh.v1.State.Update:output_type -> crdtmesh.v1.UpdateStateResponse
+	18, // 76: crdtmesh.v1.State.UpdateMany:output_type -> crdtmesh.v1.UpdateManyResponse
+	21, // 77: crdtmesh.v1.State.Delete:output_type -> crdtmesh.v1.DeleteStateResponse
+	24, // 78: crdtmesh.v1.State.CompareAndSet:output_type -> crdtmesh.v1.SwapResponse
+	24, // 79: crdtmesh.v1.State.Swap:output_type -> crdtmesh.v1.SwapResponse
+	26, // 80: crdtmesh.v1.State.AwaitLock:output_type -> crdtmesh.v1.AwaitLockResponse
+	28, // 81: crdtmesh.v1.State.Watch:output_type -> crdtmesh.v1.WatchStateResponse
+	34, // 82: crdtmesh.v1.State.FlushWatch:output_type -> crdtmesh.v1.FlushWatchResponse
+	71, // [71:83] is the sub-list for method output_type
+	59, // [59:71] is the sub-list for method input_type
+	59, // [59:59] is the sub-list for extension type_name
+	59, // [59:59] is the sub-list for extension extendee
+	0,  // [0:59] is the sub-list for field type_name
 }
 
 func init() { file_crdtmesh_v1_state_proto_init() }
@@ -2627,10 +3049,11 @@ func file_crdtmesh_v1_state_proto_init() {
 	}
 	file_crdtmesh_v1_values_proto_init()
 	file_crdtmesh_v1_state_proto_msgTypes[2].OneofWrappers = []any{}
-	file_crdtmesh_v1_state_proto_msgTypes[7].OneofWrappers = []any{}
-	file_crdtmesh_v1_state_proto_msgTypes[16].OneofWrappers = []any{}
-	file_crdtmesh_v1_state_proto_msgTypes[17].OneofWrappers = []any{}
-	file_crdtmesh_v1_state_proto_msgTypes[21].OneofWrappers = []any{
+	file_crdtmesh_v1_state_proto_msgTypes[5].OneofWrappers = []any{}
+	file_crdtmesh_v1_state_proto_msgTypes[11].OneofWrappers = []any{}
+	file_crdtmesh_v1_state_proto_msgTypes[20].OneofWrappers = []any{}
+	file_crdtmesh_v1_state_proto_msgTypes[21].OneofWrappers = []any{}
+	file_crdtmesh_v1_state_proto_msgTypes[25].OneofWrappers = []any{
 		(*WatchStateRequest_Key)(nil),
 		(*WatchStateRequest_Prefix)(nil),
 	}
@@ -2640,7 +3063,7 @@ func file_crdtmesh_v1_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_crdtmesh_v1_state_proto_rawDesc), len(file_crdtmesh_v1_state_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   30,
+			NumMessages:   35,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

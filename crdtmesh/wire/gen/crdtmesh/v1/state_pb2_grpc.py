@@ -44,6 +44,16 @@ class StateStub:
                 request_serializer=crdtmesh_dot_v1_dot_state__pb2.ListStateRequest.SerializeToString,
                 response_deserializer=crdtmesh_dot_v1_dot_state__pb2.ListStateResponse.FromString,
                 _registered_method=True)
+        self.Select = channel.unary_unary(
+                '/crdtmesh.v1.State/Select',
+                request_serializer=crdtmesh_dot_v1_dot_state__pb2.SelectRequest.SerializeToString,
+                response_deserializer=crdtmesh_dot_v1_dot_state__pb2.SelectResponse.FromString,
+                _registered_method=True)
+        self.AwaitSelect = channel.unary_unary(
+                '/crdtmesh.v1.State/AwaitSelect',
+                request_serializer=crdtmesh_dot_v1_dot_state__pb2.SelectRequest.SerializeToString,
+                response_deserializer=crdtmesh_dot_v1_dot_state__pb2.SelectResponse.FromString,
+                _registered_method=True)
         self.Update = channel.unary_unary(
                 '/crdtmesh.v1.State/Update',
                 request_serializer=crdtmesh_dot_v1_dot_state__pb2.UpdateStateRequest.SerializeToString,
@@ -99,6 +109,22 @@ class StateServicer:
 
     def List(self, request, context):
         """Lists the entries of a system in key order, page by page.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def Select(self, request, context):
+        """Reads the rows of a table that meet conditions, page by page. The first query of each shape builds an index at this
+        node. If that takes over half of the timeout, the response has no rows but a token, also for a count.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def AwaitSelect(self, request, context):
+        """A long poll for the result of a query, which has one page. It responds when the result's version is not
+        `other_than`. After half of the timeout, it responds with only that version.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -183,6 +209,16 @@ def add_StateServicer_to_server(servicer, server):
                     servicer.List,
                     request_deserializer=crdtmesh_dot_v1_dot_state__pb2.ListStateRequest.FromString,
                     response_serializer=crdtmesh_dot_v1_dot_state__pb2.ListStateResponse.SerializeToString,
+            ),
+            'Select': grpc.unary_unary_rpc_method_handler(
+                    servicer.Select,
+                    request_deserializer=crdtmesh_dot_v1_dot_state__pb2.SelectRequest.FromString,
+                    response_serializer=crdtmesh_dot_v1_dot_state__pb2.SelectResponse.SerializeToString,
+            ),
+            'AwaitSelect': grpc.unary_unary_rpc_method_handler(
+                    servicer.AwaitSelect,
+                    request_deserializer=crdtmesh_dot_v1_dot_state__pb2.SelectRequest.FromString,
+                    response_serializer=crdtmesh_dot_v1_dot_state__pb2.SelectResponse.SerializeToString,
             ),
             'Update': grpc.unary_unary_rpc_method_handler(
                     servicer.Update,
@@ -279,6 +315,60 @@ class State:
             '/crdtmesh.v1.State/List',
             crdtmesh_dot_v1_dot_state__pb2.ListStateRequest.SerializeToString,
             crdtmesh_dot_v1_dot_state__pb2.ListStateResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Select(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/crdtmesh.v1.State/Select',
+            crdtmesh_dot_v1_dot_state__pb2.SelectRequest.SerializeToString,
+            crdtmesh_dot_v1_dot_state__pb2.SelectResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def AwaitSelect(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/crdtmesh.v1.State/AwaitSelect',
+            crdtmesh_dot_v1_dot_state__pb2.SelectRequest.SerializeToString,
+            crdtmesh_dot_v1_dot_state__pb2.SelectResponse.FromString,
             options,
             channel_credentials,
             insecure,

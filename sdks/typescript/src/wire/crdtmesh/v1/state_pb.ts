@@ -14,7 +14,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file crdtmesh/v1/state.proto.
  */
 export const file_crdtmesh_v1_state: GenFile = /*@__PURE__*/
-  fileDesc("ChdjcmR0bWVzaC92MS9zdGF0ZS5wcm90bxILY3JkdG1lc2gudjEiNQoIU3RhdGVLZXkSDgoGc3lzdGVtGAEgASgJEgsKA2tleRgCIAEoCRIMCgR0eXBlGAMgASgJItIBCg9HZXRTdGF0ZVJlcXVlc3QSIgoDa2V5GAEgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSIQoFbGV2ZWwYAiABKA4yEi5jcmR0bWVzaC52MS5MZXZlbBIwCg1sZXZlbF9vcHRpb25zGAMgASgLMhkuY3JkdG1lc2gudjEuTGV2ZWxPcHRpb25zEg0KBWFmdGVyGAQgAygJEhUKDXdpdGhvdXRfdG9rZW4YBSABKAgSIAoFcGFydHMYBiADKAsyES5jcmR0bWVzaC52MS5EYXRhIqUBChBHZXRTdGF0ZVJlc3BvbnNlEg0KBWZvdW5kGAEgASgIEiIKA2tleRgCIAEoCzIVLmNyZHRtZXNoLnYxLlN0YXRlS2V5EiEKBXZhbHVlGAMgASgLMhIuY3JkdG1lc2gudjEuVmFsdWUSDQoFdG9rZW4YBCABKAkSGgoNZXhwaXJlc19hdF9tcxgFIAEoBEgAiAEBQhAKDl9leHBpcmVzX2F0X21zIuUBChBMaXN0U3RhdGVSZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCRIOCgZwcmVmaXgYAiABKAkSEQoJcGFnZV9zaXplGAMgASgNEhIKCnBhZ2VfdG9rZW4YBCABKAkSIQoFbGV2ZWwYBSABKA4yEi5jcmR0bWVzaC52MS5MZXZlbBIwCg1sZXZlbF9vcHRpb25zGAYgASgLMhkuY3JkdG1lc2gudjEuTGV2ZWxPcHRpb25zEhEKCXRlbXBsYXRlcxgHIAMoCRINCgVhZnRlchgIIAMoCRITCgt3aXRoX3Rva2VucxgJIAEoCCJmChFMaXN0U3RhdGVSZXNwb25zZRIoCgdlbnRyaWVzGAEgAygLMhcuY3JkdG1lc2gudjEuU3RhdGVFbnRyeRIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkSDgoGdG9rZW5zGAMgAygJIlMKClN0YXRlRW50cnkSIgoDa2V5GAEgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSIQoFdmFsdWUYAiABKAsyEi5jcmR0bWVzaC52MS5WYWx1ZSJcCgtFbnRyeVVwZGF0ZRIiCgNrZXkYASABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRIpCgltdXRhdGlvbnMYAiABKAsyFi5jcmR0bWVzaC52MS5NdXRhdGlvbnMixgIKElVwZGF0ZVN0YXRlUmVxdWVzdBIiCgNrZXkYASABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRIpCgltdXRhdGlvbnMYAiABKAsyFi5jcmR0bWVzaC52MS5NdXRhdGlvbnMSIQoFbGV2ZWwYAyABKA4yEi5jcmR0bWVzaC52MS5MZXZlbBIwCg1sZXZlbF9vcHRpb25zGAQgASgLMhkuY3JkdG1lc2gudjEuTGV2ZWxPcHRpb25zEigKBm90aGVycxgFIAMoCzIYLmNyZHRtZXNoLnYxLkVudHJ5VXBkYXRlEhQKDG9wZXJhdGlvbl9pZBgGIAEoCRITCgZ0dGxfbXMYByABKARIAIgBARIVCg13aXRob3V0X3Rva2VuGAggASgIEhUKDXdpdGhvdXRfdmFsdWUYCSABKAhCCQoHX3R0bF9tcyKCAQoTVXBkYXRlU3RhdGVSZXNwb25zZRIPCgdjaGFuZ2VkGAEgASgIEiEKBXZhbHVlGAIgASgLMhIuY3JkdG1lc2gudjEuVmFsdWUSKAoMb3RoZXJfdmFsdWVzGAMgAygLMhIuY3JkdG1lc2gudjEuVmFsdWUSDQoFdG9rZW4YBCABKAki5AEKEVVwZGF0ZU1hbnlSZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCRInCgd1cGRhdGVzGAIgAygLMhYuY3JkdG1lc2gudjEuS2V5VXBkYXRlEiEKBWxldmVsGAMgASgOMhIuY3JkdG1lc2gudjEuTGV2ZWwSMAoNbGV2ZWxfb3B0aW9ucxgEIAEoCzIZLmNyZHRtZXNoLnYxLkxldmVsT3B0aW9ucxIVCg13aXRob3V0X3Rva2VuGAUgASgIEioKB2Zvcm1hdHMYBiABKAsyGS5jcmR0bWVzaC52MS5UYWJsZUZvcm1hdHMimAEKDFRhYmxlRm9ybWF0cxINCgV0YWJsZRgBIAEoCRI1CgZmaWVsZHMYAiADKAsyJS5jcmR0bWVzaC52MS5UYWJsZUZvcm1hdHMuRmllbGRzRW50cnkSEwoLaXNfY29tcGxldGUYAyABKAgaLQoLRmllbGRzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASJRCglLZXlVcGRhdGUSCwoDa2V5GAEgASgJEgwKBHR5cGUYAiABKAkSKQoJbXV0YXRpb25zGAMgASgLMhYuY3JkdG1lc2gudjEuTXV0YXRpb25zIlAKElVwZGF0ZU1hbnlSZXNwb25zZRIqCgdyZXN1bHRzGAEgAygLMhkuY3JkdG1lc2gudjEuVXBkYXRlUmVzdWx0Eg4KBnRva2VucxgCIAMoCSKOAQoMVXBkYXRlUmVzdWx0Eg8KB2NoYW5nZWQYASABKAgSJAoEY29kZRgCIAEoDjIWLmNyZHRtZXNoLnYxLkVycm9yQ29kZRIlCgdvdXRjb21lGAMgASgOMhQuY3JkdG1lc2gudjEuT3V0Y29tZRIPCgdtZXNzYWdlGAQgASgJEg8KB3JlZnVzYWwYBSABKAkipAEKEkRlbGV0ZVN0YXRlUmVxdWVzdBIiCgNrZXkYASABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRIhCgVsZXZlbBgCIAEoDjISLmNyZHRtZXNoLnYxLkxldmVsEjAKDWxldmVsX29wdGlvbnMYAyABKAsyGS5jcmR0bWVzaC52MS5MZXZlbE9wdGlvbnMSFQoNd2l0aG91dF90b2tlbhgEIAEoCCIzChNEZWxldGVTdGF0ZVJlc3BvbnNlEg0KBWZvdW5kGAEgASgIEg0KBXRva2VuGAIgASgJIs4BChRDb21wYXJlQW5kU2V0UmVxdWVzdBIiCgNrZXkYASABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRIjCghleHBlY3RlZBgCIAEoCzIRLmNyZHRtZXNoLnYxLkRhdGESIAoFdmFsdWUYAyABKAsyES5jcmR0bWVzaC52MS5EYXRhEhMKBnR0bF9tcxgEIAEoBEgAiAEBEhQKDG9wZXJhdGlvbl9pZBgFIAEoCRIVCg13aXRob3V0X3Rva2VuGAYgASgIQgkKB190dGxfbXMioAEKC1N3YXBSZXF1ZXN0EiIKA2tleRgBIAEoCzIVLmNyZHRtZXNoLnYxLlN0YXRlS2V5EiAKBXZhbHVlGAIgASgLMhEuY3JkdG1lc2gudjEuRGF0YRITCgZ0dGxfbXMYAyABKARIAIgBARIUCgxvcGVyYXRpb25faWQYBCABKAkSFQoNd2l0aG91dF90b2tlbhgFIAEoCEIJCgdfdHRsX21zIoYBCgxTd2FwUmVzcG9uc2USDwoHYXBwbGllZBgBIAEoCBIgCgV2YWx1ZRgCIAEoCzIRLmNyZHRtZXNoLnYxLkRhdGESIwoIcHJldmlvdXMYAyABKAsyES5jcmR0bWVzaC52MS5EYXRhEg8KB3ZlcnNpb24YBCABKAQSDQoFdG9rZW4YBSABKAkicQoQQXdhaXRMb2NrUmVxdWVzdBIOCgZzeXN0ZW0YASABKAkSDAoEbmFtZRgCIAEoCRIOCgZob2xkZXIYAyABKAkSDgoGdGlja2V0GAQgASgJEg8KB3dhaXRfbXMYBSABKA0SDgoGdHRsX21zGAYgASgEIk8KEUF3YWl0TG9ja1Jlc3BvbnNlEioKB2F0dGVtcHQYASABKAsyGS5jcmR0bWVzaC52MS5Td2FwUmVzcG9uc2USDgoGdGlja2V0GAIgASgJIsYBChFXYXRjaFN0YXRlUmVxdWVzdBIOCgZzeXN0ZW0YASABKAkSDQoDa2V5GAIgASgJSAASEAoGcHJlZml4GAMgASgJSAASDAoEdHlwZRgEIAEoCRIYCgtpbnRlcnZhbF9tcxgFIAEoDUgBiAEBEhQKDHJlc3VtZV90b2tlbhgGIAEoCRIOCgZsYXRlc3QYByABKAgSFQoNd2hvbGVfdXBkYXRlcxgIIAEoCEILCglzZWxlY3Rpb25CDgoMX2ludGVydmFsX21zIsgBChJXYXRjaFN0YXRlUmVzcG9uc2USNAoPc25hcHNob3RfYmVnaW5zGAEgASgOMhsuY3JkdG1lc2gudjEuU25hcHNob3RSZWFzb24SKQoHY2hhbmdlcxgCIAMoCzIYLmNyZHRtZXNoLnYxLlN0YXRlQ2hhbmdlEhkKEXNuYXBzaG90X2NvbXBsZXRlGAMgASgIEhQKDHJlc3VtZV90b2tlbhgEIAEoCRIRCgljb250aW51ZXMYBiABKAhKBAgFEAZSB3dhcm5pbmci7AIKC1N0YXRlQ2hhbmdlEisKBGtpbmQYASABKA4yHS5jcmR0bWVzaC52MS5TdGF0ZUNoYW5nZS5LaW5kEiIKA2tleRgCIAEoCzIVLmNyZHRtZXNoLnYxLlN0YXRlS2V5EiEKBXZhbHVlGAMgASgLMhIuY3JkdG1lc2gudjEuVmFsdWUSJQoJb2xkX3ZhbHVlGAQgASgLMhIuY3JkdG1lc2gudjEuVmFsdWUSJwoDc2V0GAUgASgLMhouY3JkdG1lc2gudjEuU2V0RGlmZmVyZW5jZRInCgNtYXAYBiABKAsyGi5jcmR0bWVzaC52MS5NYXBEaWZmZXJlbmNlEg4KBmxhZ2dlZBgHIAEoCBIPCgdleHBpcmVkGAggASgIIk8KBEtpbmQSFAoQS0lORF9VTlNQRUNJRklFRBAAEgsKB1BSRVNFTlQQARIKCgZBQlNFTlQQAhILCgdDSEFOR0VEEAMSCwoHREVMRVRFRBAEIlUKDVNldERpZmZlcmVuY2USIAoFYWRkZWQYASADKAsyES5jcmR0bWVzaC52MS5EYXRhEiIKB3JlbW92ZWQYAiADKAsyES5jcmR0bWVzaC52MS5EYXRhIjkKDU1hcERpZmZlcmVuY2USKAoEa2V5cxgBIAMoCzIaLmNyZHRtZXNoLnYxLktleURpZmZlcmVuY2UiaAoNS2V5RGlmZmVyZW5jZRILCgNrZXkYASABKAkSJAoJb2xkX3ZhbHVlGAIgASgLMhEuY3JkdG1lc2gudjEuRGF0YRIkCgluZXdfdmFsdWUYAyABKAsyES5jcmR0bWVzaC52MS5EYXRhIikKEUZsdXNoV2F0Y2hSZXF1ZXN0EhQKDHJlc3VtZV90b2tlbhgBIAEoCSI1ChJGbHVzaFdhdGNoUmVzcG9uc2USDQoFZm91bmQYASABKAgSEAoIbWVzc2FnZXMYAiABKAQqhAEKDlNuYXBzaG90UmVhc29uEhEKDVNOQVBTSE9UX05PTkUQABISCg5TTkFQU0hPVF9GSVJTVBABEhcKE1NOQVBTSE9UX09USEVSX05PREUQAhIUChBTTkFQU0hPVF9FWFBJUkVEEAMSHAoYU05BUFNIT1RfT1RIRVJfU0VMRUNUSU9OEAQy7gUKBVN0YXRlEkIKA0dldBIcLmNyZHRtZXNoLnYxLkdldFN0YXRlUmVxdWVzdBodLmNyZHRtZXNoLnYxLkdldFN0YXRlUmVzcG9uc2USRQoETGlzdBIdLmNyZHRtZXNoLnYxLkxpc3RTdGF0ZVJlcXVlc3QaHi5jcmR0bWVzaC52MS5MaXN0U3RhdGVSZXNwb25zZRJLCgZVcGRhdGUSHy5jcmR0bWVzaC52MS5VcGRhdGVTdGF0ZVJlcXVlc3QaIC5jcmR0bWVzaC52MS5VcGRhdGVTdGF0ZVJlc3BvbnNlEk0KClVwZGF0ZU1hbnkSHi5jcmR0bWVzaC52MS5VcGRhdGVNYW55UmVxdWVzdBofLmNyZHRtZXNoLnYxLlVwZGF0ZU1hbnlSZXNwb25zZRJLCgZEZWxldGUSHy5jcmR0bWVzaC52MS5EZWxldGVTdGF0ZVJlcXVlc3QaIC5jcmR0bWVzaC52MS5EZWxldGVTdGF0ZVJlc3BvbnNlEk0KDUNvbXBhcmVBbmRTZXQSIS5jcmR0bWVzaC52MS5Db21wYXJlQW5kU2V0UmVxdWVzdBoZLmNyZHRtZXNoLnYxLlN3YXBSZXNwb25zZRI7CgRTd2FwEhguY3JkdG1lc2gudjEuU3dhcFJlcXVlc3QaGS5jcmR0bWVzaC52MS5Td2FwUmVzcG9uc2USSgoJQXdhaXRMb2NrEh0uY3JkdG1lc2gudjEuQXdhaXRMb2NrUmVxdWVzdBoeLmNyZHRtZXNoLnYxLkF3YWl0TG9ja1Jlc3BvbnNlEkoKBVdhdGNoEh4uY3JkdG1lc2gudjEuV2F0Y2hTdGF0ZVJlcXVlc3QaHy5jcmR0bWVzaC52MS5XYXRjaFN0YXRlUmVzcG9uc2UwARJNCgpGbHVzaFdhdGNoEh4uY3JkdG1lc2gudjEuRmx1c2hXYXRjaFJlcXVlc3QaHy5jcmR0bWVzaC52MS5GbHVzaFdhdGNoUmVzcG9uc2ViBnByb3RvMw", [file_crdtmesh_v1_values]);
+  fileDesc("ChdjcmR0bWVzaC92MS9zdGF0ZS5wcm90bxILY3JkdG1lc2gudjEiNQoIU3RhdGVLZXkSDgoGc3lzdGVtGAEgASgJEgsKA2tleRgCIAEoCRIMCgR0eXBlGAMgASgJItIBCg9HZXRTdGF0ZVJlcXVlc3QSIgoDa2V5GAEgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSIQoFbGV2ZWwYAiABKA4yEi5jcmR0bWVzaC52MS5MZXZlbBIwCg1sZXZlbF9vcHRpb25zGAMgASgLMhkuY3JkdG1lc2gudjEuTGV2ZWxPcHRpb25zEg0KBWFmdGVyGAQgAygJEhUKDXdpdGhvdXRfdG9rZW4YBSABKAgSIAoFcGFydHMYBiADKAsyES5jcmR0bWVzaC52MS5EYXRhIqUBChBHZXRTdGF0ZVJlc3BvbnNlEg0KBWZvdW5kGAEgASgIEiIKA2tleRgCIAEoCzIVLmNyZHRtZXNoLnYxLlN0YXRlS2V5EiEKBXZhbHVlGAMgASgLMhIuY3JkdG1lc2gudjEuVmFsdWUSDQoFdG9rZW4YBCABKAkSGgoNZXhwaXJlc19hdF9tcxgFIAEoBEgAiAEBQhAKDl9leHBpcmVzX2F0X21zIuUBChBMaXN0U3RhdGVSZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCRIOCgZwcmVmaXgYAiABKAkSEQoJcGFnZV9zaXplGAMgASgNEhIKCnBhZ2VfdG9rZW4YBCABKAkSIQoFbGV2ZWwYBSABKA4yEi5jcmR0bWVzaC52MS5MZXZlbBIwCg1sZXZlbF9vcHRpb25zGAYgASgLMhkuY3JkdG1lc2gudjEuTGV2ZWxPcHRpb25zEhEKCXRlbXBsYXRlcxgHIAMoCRINCgVhZnRlchgIIAMoCRITCgt3aXRoX3Rva2VucxgJIAEoCCJmChFMaXN0U3RhdGVSZXNwb25zZRIoCgdlbnRyaWVzGAEgAygLMhcuY3JkdG1lc2gudjEuU3RhdGVFbnRyeRIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkSDgoGdG9rZW5zGAMgAygJIt0DCg1TZWxlY3RSZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCRINCgV0YWJsZRgCIAEoCRItCgpjb25kaXRpb25zGAMgAygLMhkuY3JkdG1lc2gudjEuUm93Q29uZGl0aW9uEiQKBW9yZGVyGAQgAygLMhUuY3JkdG1lc2gudjEuUm93T3JkZXISEgoFbGltaXQYBSABKA1IAIgBARISCgpwYWdlX3Rva2VuGAYgASgJEjgKB2Zvcm1hdHMYByADKAsyJy5jcmR0bWVzaC52MS5TZWxlY3RSZXF1ZXN0LkZvcm1hdHNFbnRyeRINCgVrbm93bhgIIAMoCRISCgpvbmx5X2NvdW50GAkgASgIEhIKCm90aGVyX3RoYW4YCiABKAkSIQoFbGV2ZWwYCyABKA4yEi5jcmR0bWVzaC52MS5MZXZlbBIwCg1sZXZlbF9vcHRpb25zGAwgASgLMhkuY3JkdG1lc2gudjEuTGV2ZWxPcHRpb25zEg0KBWFmdGVyGA0gAygJEhMKC3dpdGhfdG9rZW5zGA4gASgIEgwKBGtleXMYDyADKAkaLgoMRm9ybWF0c0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAFCCAoGX2xpbWl0IlEKDFJvd0NvbmRpdGlvbhINCgVmaWVsZBgBIAEoCRIQCghvcGVyYXRvchgCIAEoCRIgCgV2YWx1ZRgDIAEoCzIRLmNyZHRtZXNoLnYxLkRhdGEiLQoIUm93T3JkZXISDQoFZmllbGQYASABKAkSEgoKZGVzY2VuZGluZxgCIAEoCCJnCg5TZWxlY3RSZXNwb25zZRIMCgRyb3dzGAEgASgJEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCRIPCgd2ZXJzaW9uGAMgASgJEg0KBWNvdW50GAQgASgEEg4KBnRva2VucxgFIAMoCSJTCgpTdGF0ZUVudHJ5EiIKA2tleRgBIAEoCzIVLmNyZHRtZXNoLnYxLlN0YXRlS2V5EiEKBXZhbHVlGAIgASgLMhIuY3JkdG1lc2gudjEuVmFsdWUiXAoLRW50cnlVcGRhdGUSIgoDa2V5GAEgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSKQoJbXV0YXRpb25zGAIgASgLMhYuY3JkdG1lc2gudjEuTXV0YXRpb25zIsYCChJVcGRhdGVTdGF0ZVJlcXVlc3QSIgoDa2V5GAEgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSKQoJbXV0YXRpb25zGAIgASgLMhYuY3JkdG1lc2gudjEuTXV0YXRpb25zEiEKBWxldmVsGAMgASgOMhIuY3JkdG1lc2gudjEuTGV2ZWwSMAoNbGV2ZWxfb3B0aW9ucxgEIAEoCzIZLmNyZHRtZXNoLnYxLkxldmVsT3B0aW9ucxIoCgZvdGhlcnMYBSADKAsyGC5jcmR0bWVzaC52MS5FbnRyeVVwZGF0ZRIUCgxvcGVyYXRpb25faWQYBiABKAkSEwoGdHRsX21zGAcgASgESACIAQESFQoNd2l0aG91dF90b2tlbhgIIAEoCBIVCg13aXRob3V0X3ZhbHVlGAkgASgIQgkKB190dGxfbXMiggEKE1VwZGF0ZVN0YXRlUmVzcG9uc2USDwoHY2hhbmdlZBgBIAEoCBIhCgV2YWx1ZRgCIAEoCzISLmNyZHRtZXNoLnYxLlZhbHVlEigKDG90aGVyX3ZhbHVlcxgDIAMoCzISLmNyZHRtZXNoLnYxLlZhbHVlEg0KBXRva2VuGAQgASgJIuQBChFVcGRhdGVNYW55UmVxdWVzdBIOCgZzeXN0ZW0YASABKAkSJwoHdXBkYXRlcxgCIAMoCzIWLmNyZHRtZXNoLnYxLktleVVwZGF0ZRIhCgVsZXZlbBgDIAEoDjISLmNyZHRtZXNoLnYxLkxldmVsEjAKDWxldmVsX29wdGlvbnMYBCABKAsyGS5jcmR0bWVzaC52MS5MZXZlbE9wdGlvbnMSFQoNd2l0aG91dF90b2tlbhgFIAEoCBIqCgdmb3JtYXRzGAYgASgLMhkuY3JkdG1lc2gudjEuVGFibGVGb3JtYXRzIpgBCgxUYWJsZUZvcm1hdHMSDQoFdGFibGUYASABKAkSNQoGZmllbGRzGAIgAygLMiUuY3JkdG1lc2gudjEuVGFibGVGb3JtYXRzLkZpZWxkc0VudHJ5EhMKC2lzX2NvbXBsZXRlGAMgASgIGi0KC0ZpZWxkc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiUQoJS2V5VXBkYXRlEgsKA2tleRgBIAEoCRIMCgR0eXBlGAIgASgJEikKCW11dGF0aW9ucxgDIAEoCzIWLmNyZHRtZXNoLnYxLk11dGF0aW9ucyJQChJVcGRhdGVNYW55UmVzcG9uc2USKgoHcmVzdWx0cxgBIAMoCzIZLmNyZHRtZXNoLnYxLlVwZGF0ZVJlc3VsdBIOCgZ0b2tlbnMYAiADKAkijgEKDFVwZGF0ZVJlc3VsdBIPCgdjaGFuZ2VkGAEgASgIEiQKBGNvZGUYAiABKA4yFi5jcmR0bWVzaC52MS5FcnJvckNvZGUSJQoHb3V0Y29tZRgDIAEoDjIULmNyZHRtZXNoLnYxLk91dGNvbWUSDwoHbWVzc2FnZRgEIAEoCRIPCgdyZWZ1c2FsGAUgASgJIqQBChJEZWxldGVTdGF0ZVJlcXVlc3QSIgoDa2V5GAEgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSIQoFbGV2ZWwYAiABKA4yEi5jcmR0bWVzaC52MS5MZXZlbBIwCg1sZXZlbF9vcHRpb25zGAMgASgLMhkuY3JkdG1lc2gudjEuTGV2ZWxPcHRpb25zEhUKDXdpdGhvdXRfdG9rZW4YBCABKAgiMwoTRGVsZXRlU3RhdGVSZXNwb25zZRINCgVmb3VuZBgBIAEoCBINCgV0b2tlbhgCIAEoCSLOAQoUQ29tcGFyZUFuZFNldFJlcXVlc3QSIgoDa2V5GAEgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSIwoIZXhwZWN0ZWQYAiABKAsyES5jcmR0bWVzaC52MS5EYXRhEiAKBXZhbHVlGAMgASgLMhEuY3JkdG1lc2gudjEuRGF0YRITCgZ0dGxfbXMYBCABKARIAIgBARIUCgxvcGVyYXRpb25faWQYBSABKAkSFQoNd2l0aG91dF90b2tlbhgGIAEoCEIJCgdfdHRsX21zIqABCgtTd2FwUmVxdWVzdBIiCgNrZXkYASABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRIgCgV2YWx1ZRgCIAEoCzIRLmNyZHRtZXNoLnYxLkRhdGESEwoGdHRsX21zGAMgASgESACIAQESFAoMb3BlcmF0aW9uX2lkGAQgASgJEhUKDXdpdGhvdXRfdG9rZW4YBSABKAhCCQoHX3R0bF9tcyKGAQoMU3dhcFJlc3BvbnNlEg8KB2FwcGxpZWQYASABKAgSIAoFdmFsdWUYAiABKAsyES5jcmR0bWVzaC52MS5EYXRhEiMKCHByZXZpb3VzGAMgASgLMhEuY3JkdG1lc2gudjEuRGF0YRIPCgd2ZXJzaW9uGAQgASgEEg0KBXRva2VuGAUgASgJInEKEEF3YWl0TG9ja1JlcXVlc3QSDgoGc3lzdGVtGAEgASgJEgwKBG5hbWUYAiABKAkSDgoGaG9sZGVyGAMgASgJEg4KBnRpY2tldBgEIAEoCRIPCgd3YWl0X21zGAUgASgNEg4KBnR0bF9tcxgGIAEoBCJPChFBd2FpdExvY2tSZXNwb25zZRIqCgdhdHRlbXB0GAEgASgLMhkuY3JkdG1lc2gudjEuU3dhcFJlc3BvbnNlEg4KBnRpY2tldBgCIAEoCSLGAQoRV2F0Y2hTdGF0ZVJlcXVlc3QSDgoGc3lzdGVtGAEgASgJEg0KA2tleRgCIAEoCUgAEhAKBnByZWZpeBgDIAEoCUgAEgwKBHR5cGUYBCABKAkSGAoLaW50ZXJ2YWxfbXMYBSABKA1IAYgBARIUCgxyZXN1bWVfdG9rZW4YBiABKAkSDgoGbGF0ZXN0GAcgASgIEhUKDXdob2xlX3VwZGF0ZXMYCCABKAhCCwoJc2VsZWN0aW9uQg4KDF9pbnRlcnZhbF9tcyLIAQoSV2F0Y2hTdGF0ZVJlc3BvbnNlEjQKD3NuYXBzaG90X2JlZ2lucxgBIAEoDjIbLmNyZHRtZXNoLnYxLlNuYXBzaG90UmVhc29uEikKB2NoYW5nZXMYAiADKAsyGC5jcmR0bWVzaC52MS5TdGF0ZUNoYW5nZRIZChFzbmFwc2hvdF9jb21wbGV0ZRgDIAEoCBIUCgxyZXN1bWVfdG9rZW4YBCABKAkSEQoJY29udGludWVzGAYgASgISgQIBRAGUgd3YXJuaW5nIuwCCgtTdGF0ZUNoYW5nZRIrCgRraW5kGAEgASgOMh0uY3JkdG1lc2gudjEuU3RhdGVDaGFuZ2UuS2luZBIiCgNrZXkYAiABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRIhCgV2YWx1ZRgDIAEoCzISLmNyZHRtZXNoLnYxLlZhbHVlEiUKCW9sZF92YWx1ZRgEIAEoCzISLmNyZHRtZXNoLnYxLlZhbHVlEicKA3NldBgFIAEoCzIaLmNyZHRtZXNoLnYxLlNldERpZmZlcmVuY2USJwoDbWFwGAYgASgLMhouY3JkdG1lc2gudjEuTWFwRGlmZmVyZW5jZRIOCgZsYWdnZWQYByABKAgSDwoHZXhwaXJlZBgIIAEoCCJPCgRLaW5kEhQKEEtJTkRfVU5TUEVDSUZJRUQQABILCgdQUkVTRU5UEAESCgoGQUJTRU5UEAISCwoHQ0hBTkdFRBADEgsKB0RFTEVURUQQBCJVCg1TZXREaWZmZXJlbmNlEiAKBWFkZGVkGAEgAygLMhEuY3JkdG1lc2gudjEuRGF0YRIiCgdyZW1vdmVkGAIgAygLMhEuY3JkdG1lc2gudjEuRGF0YSI5Cg1NYXBEaWZmZXJlbmNlEigKBGtleXMYASADKAsyGi5jcmR0bWVzaC52MS5LZXlEaWZmZXJlbmNlImgKDUtleURpZmZlcmVuY2USCwoDa2V5GAEgASgJEiQKCW9sZF92YWx1ZRgCIAEoCzIRLmNyZHRtZXNoLnYxLkRhdGESJAoJbmV3X3ZhbHVlGAMgASgLMhEuY3JkdG1lc2gudjEuRGF0YSIpChFGbHVzaFdhdGNoUmVxdWVzdBIUCgxyZXN1bWVfdG9rZW4YASABKAkiNQoSRmx1c2hXYXRjaFJlc3BvbnNlEg0KBWZvdW5kGAEgASgIEhAKCG1lc3NhZ2VzGAIgASgEKoQBCg5TbmFwc2hvdFJlYXNvbhIRCg1TTkFQU0hPVF9OT05FEAASEgoOU05BUFNIT1RfRklSU1QQARIXChNTTkFQU0hPVF9PVEhFUl9OT0RFEAISFAoQU05BUFNIT1RfRVhQSVJFRBADEhwKGFNOQVBTSE9UX09USEVSX1NFTEVDVElPThAEMvkGCgVTdGF0ZRJCCgNHZXQSHC5jcmR0bWVzaC52MS5HZXRTdGF0ZVJlcXVlc3QaHS5jcmR0bWVzaC52MS5HZXRTdGF0ZVJlc3BvbnNlEkUKBExpc3QSHS5jcmR0bWVzaC52MS5MaXN0U3RhdGVSZXF1ZXN0Gh4uY3JkdG1lc2gudjEuTGlzdFN0YXRlUmVzcG9uc2USQQoGU2VsZWN0EhouY3JkdG1lc2gudjEuU2VsZWN0UmVxdWVzdBobLmNyZHRtZXNoLnYxLlNlbGVjdFJlc3BvbnNlEkYKC0F3YWl0U2VsZWN0EhouY3JkdG1lc2gudjEuU2VsZWN0UmVxdWVzdBobLmNyZHRtZXNoLnYxLlNlbGVjdFJlc3BvbnNlEksKBlVwZGF0ZRIfLmNyZHRtZXNoLnYxLlVwZGF0ZVN0YXRlUmVxdWVzdBogLmNyZHRtZXNoLnYxLlVwZGF0ZVN0YXRlUmVzcG9uc2USTQoKVXBkYXRlTWFueRIeLmNyZHRtZXNoLnYxLlVwZGF0ZU1hbnlSZXF1ZXN0Gh8uY3JkdG1lc2gudjEuVXBkYXRlTWFueVJlc3BvbnNlEksKBkRlbGV0ZRIfLmNyZHRtZXNoLnYxLkRlbGV0ZVN0YXRlUmVxdWVzdBogLmNyZHRtZXNoLnYxLkRlbGV0ZVN0YXRlUmVzcG9uc2USTQoNQ29tcGFyZUFuZFNldBIhLmNyZHRtZXNoLnYxLkNvbXBhcmVBbmRTZXRSZXF1ZXN0GhkuY3JkdG1lc2gudjEuU3dhcFJlc3BvbnNlEjsKBFN3YXASGC5jcmR0bWVzaC52MS5Td2FwUmVxdWVzdBoZLmNyZHRtZXNoLnYxLlN3YXBSZXNwb25zZRJKCglBd2FpdExvY2sSHS5jcmR0bWVzaC52MS5Bd2FpdExvY2tSZXF1ZXN0Gh4uY3JkdG1lc2gudjEuQXdhaXRMb2NrUmVzcG9uc2USSgoFV2F0Y2gSHi5jcmR0bWVzaC52MS5XYXRjaFN0YXRlUmVxdWVzdBofLmNyZHRtZXNoLnYxLldhdGNoU3RhdGVSZXNwb25zZTABEk0KCkZsdXNoV2F0Y2gSHi5jcmR0bWVzaC52MS5GbHVzaFdhdGNoUmVxdWVzdBofLmNyZHRtZXNoLnYxLkZsdXNoV2F0Y2hSZXNwb25zZWIGcHJvdG8z", [file_crdtmesh_v1_values]);
 
 /**
  * All three fields identify an entry, because the same key may exist with two types.
@@ -190,7 +190,7 @@ export type ListStateRequest = Message<"crdtmesh.v1.ListStateRequest"> & {
   templates: string[];
 
   /**
-   * Session tokens, as in GetStateRequest. A node of the previous release ignores this field and the next.
+   * Session tokens, as in GetStateRequest.
    *
    * @generated from field: repeated string after = 8;
    */
@@ -243,6 +243,215 @@ export const ListStateResponseSchema: GenMessage<ListStateResponse> = /*@__PURE_
   messageDesc(file_crdtmesh_v1_state, 4);
 
 /**
+ * @generated from message crdtmesh.v1.SelectRequest
+ */
+export type SelectRequest = Message<"crdtmesh.v1.SelectRequest"> & {
+  /**
+   * @generated from field: string system = 1;
+   */
+  system: string;
+
+  /**
+   * @generated from field: string table = 2;
+   */
+  table: string;
+
+  /**
+   * A row must meet all of them. Fields have their stored names.
+   *
+   * @generated from field: repeated crdtmesh.v1.RowCondition conditions = 3;
+   */
+  conditions: RowCondition[];
+
+  /**
+   * Ties, and all rows if this is empty, are in the order of their keys as text. An ordered result has one page.
+   *
+   * @generated from field: repeated crdtmesh.v1.RowOrder order = 4;
+   */
+  order: RowOrder[];
+
+  /**
+   * The most rows of all pages together.
+   *
+   * @generated from field: optional uint32 limit = 5;
+   */
+  limit?: number | undefined;
+
+  /**
+   * From the previous page; empty for the first.
+   *
+   * @generated from field: string page_token = 6;
+   */
+  pageToken: string;
+
+  /**
+   * The reader's schemas of the fields that it names, as in TableFormats. They come before the stored ones, and are
+   * not stored.
+   *
+   * @generated from field: map<string, string> formats = 7;
+   */
+  formats: { [key: string]: string };
+
+  /**
+   * As in the operations of a Row; empty without a class.
+   *
+   * @generated from field: repeated string known = 8;
+   */
+  known: string[];
+
+  /**
+   * Return the number of rows instead of the rows.
+   *
+   * @generated from field: bool only_count = 9;
+   */
+  onlyCount: boolean;
+
+  /**
+   * For AwaitSelect: the version of the result that the caller has; empty for none.
+   *
+   * @generated from field: string other_than = 10;
+   */
+  otherThan: string;
+
+  /**
+   * As in ListStateRequest.
+   *
+   * @generated from field: crdtmesh.v1.Level level = 11;
+   */
+  level: Level;
+
+  /**
+   * @generated from field: crdtmesh.v1.LevelOptions level_options = 12;
+   */
+  levelOptions?: LevelOptions | undefined;
+
+  /**
+   * Session tokens, as in GetStateRequest.
+   *
+   * @generated from field: repeated string after = 13;
+   */
+  after: string[];
+
+  /**
+   * Return session tokens.
+   *
+   * @generated from field: bool with_tokens = 14;
+   */
+  withTokens: boolean;
+
+  /**
+   * For Select, instead of conditions: up to 1,000 keys, whose rows a node that is catching up fetches first. The
+   * response has a row for each of the first keys that fit a page, and `{}` for an absent one.
+   *
+   * @generated from field: repeated string keys = 15;
+   */
+  keys: string[];
+};
+
+/**
+ * Describes the message crdtmesh.v1.SelectRequest.
+ * Use `create(SelectRequestSchema)` to create a new message.
+ */
+export const SelectRequestSchema: GenMessage<SelectRequest> = /*@__PURE__*/
+  messageDesc(file_crdtmesh_v1_state, 5);
+
+/**
+ * @generated from message crdtmesh.v1.RowCondition
+ */
+export type RowCondition = Message<"crdtmesh.v1.RowCondition"> & {
+  /**
+   * @generated from field: string field = 1;
+   */
+  field: string;
+
+  /**
+   * One of `=`, `!=`, `<`, `<=`, `>`, `>=` and `in`.
+   *
+   * @generated from field: string operator = 2;
+   */
+  operator: string;
+
+  /**
+   * @generated from field: crdtmesh.v1.Data value = 3;
+   */
+  value?: Data | undefined;
+};
+
+/**
+ * Describes the message crdtmesh.v1.RowCondition.
+ * Use `create(RowConditionSchema)` to create a new message.
+ */
+export const RowConditionSchema: GenMessage<RowCondition> = /*@__PURE__*/
+  messageDesc(file_crdtmesh_v1_state, 6);
+
+/**
+ * @generated from message crdtmesh.v1.RowOrder
+ */
+export type RowOrder = Message<"crdtmesh.v1.RowOrder"> & {
+  /**
+   * @generated from field: string field = 1;
+   */
+  field: string;
+
+  /**
+   * @generated from field: bool descending = 2;
+   */
+  descending: boolean;
+};
+
+/**
+ * Describes the message crdtmesh.v1.RowOrder.
+ * Use `create(RowOrderSchema)` to create a new message.
+ */
+export const RowOrderSchema: GenMessage<RowOrder> = /*@__PURE__*/
+  messageDesc(file_crdtmesh_v1_state, 7);
+
+/**
+ * @generated from message crdtmesh.v1.SelectResponse
+ */
+export type SelectResponse = Message<"crdtmesh.v1.SelectResponse"> & {
+  /**
+   * A JSON array of rows, each as `crdtmesh table export` writes it.
+   *
+   * @generated from field: string rows = 1;
+   */
+  rows: string;
+
+  /**
+   * Empty on the last page.
+   *
+   * @generated from field: string next_page_token = 2;
+   */
+  nextPageToken: string;
+
+  /**
+   * From AwaitSelect: a hash of the result, which is the same at every node.
+   *
+   * @generated from field: string version = 3;
+   */
+  version: string;
+
+  /**
+   * @generated from field: uint64 count = 4;
+   */
+  count: bigint;
+
+  /**
+   * If requested, a session token for each shard; see GetStateResponse.
+   *
+   * @generated from field: repeated string tokens = 5;
+   */
+  tokens: string[];
+};
+
+/**
+ * Describes the message crdtmesh.v1.SelectResponse.
+ * Use `create(SelectResponseSchema)` to create a new message.
+ */
+export const SelectResponseSchema: GenMessage<SelectResponse> = /*@__PURE__*/
+  messageDesc(file_crdtmesh_v1_state, 8);
+
+/**
  * @generated from message crdtmesh.v1.StateEntry
  */
 export type StateEntry = Message<"crdtmesh.v1.StateEntry"> & {
@@ -262,7 +471,7 @@ export type StateEntry = Message<"crdtmesh.v1.StateEntry"> & {
  * Use `create(StateEntrySchema)` to create a new message.
  */
 export const StateEntrySchema: GenMessage<StateEntry> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 5);
+  messageDesc(file_crdtmesh_v1_state, 9);
 
 /**
  * @generated from message crdtmesh.v1.EntryUpdate
@@ -284,7 +493,7 @@ export type EntryUpdate = Message<"crdtmesh.v1.EntryUpdate"> & {
  * Use `create(EntryUpdateSchema)` to create a new message.
  */
 export const EntryUpdateSchema: GenMessage<EntryUpdate> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 6);
+  messageDesc(file_crdtmesh_v1_state, 10);
 
 /**
  * @generated from message crdtmesh.v1.UpdateStateRequest
@@ -358,7 +567,7 @@ export type UpdateStateRequest = Message<"crdtmesh.v1.UpdateStateRequest"> & {
  * Use `create(UpdateStateRequestSchema)` to create a new message.
  */
 export const UpdateStateRequestSchema: GenMessage<UpdateStateRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 7);
+  messageDesc(file_crdtmesh_v1_state, 11);
 
 /**
  * @generated from message crdtmesh.v1.UpdateStateResponse
@@ -398,7 +607,7 @@ export type UpdateStateResponse = Message<"crdtmesh.v1.UpdateStateResponse"> & {
  * Use `create(UpdateStateResponseSchema)` to create a new message.
  */
 export const UpdateStateResponseSchema: GenMessage<UpdateStateResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 8);
+  messageDesc(file_crdtmesh_v1_state, 12);
 
 /**
  * @generated from message crdtmesh.v1.UpdateManyRequest
@@ -446,7 +655,7 @@ export type UpdateManyRequest = Message<"crdtmesh.v1.UpdateManyRequest"> & {
  * Use `create(UpdateManyRequestSchema)` to create a new message.
  */
 export const UpdateManyRequestSchema: GenMessage<UpdateManyRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 9);
+  messageDesc(file_crdtmesh_v1_state, 13);
 
 /**
  * What a writer knows about the fields of a table. The cluster stores it, so that all readers compare decimals and
@@ -481,7 +690,7 @@ export type TableFormats = Message<"crdtmesh.v1.TableFormats"> & {
  * Use `create(TableFormatsSchema)` to create a new message.
  */
 export const TableFormatsSchema: GenMessage<TableFormats> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 10);
+  messageDesc(file_crdtmesh_v1_state, 14);
 
 /**
  * @generated from message crdtmesh.v1.KeyUpdate
@@ -510,7 +719,7 @@ export type KeyUpdate = Message<"crdtmesh.v1.KeyUpdate"> & {
  * Use `create(KeyUpdateSchema)` to create a new message.
  */
 export const KeyUpdateSchema: GenMessage<KeyUpdate> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 11);
+  messageDesc(file_crdtmesh_v1_state, 15);
 
 /**
  * @generated from message crdtmesh.v1.UpdateManyResponse
@@ -536,7 +745,7 @@ export type UpdateManyResponse = Message<"crdtmesh.v1.UpdateManyResponse"> & {
  * Use `create(UpdateManyResponseSchema)` to create a new message.
  */
 export const UpdateManyResponseSchema: GenMessage<UpdateManyResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 12);
+  messageDesc(file_crdtmesh_v1_state, 16);
 
 /**
  * @generated from message crdtmesh.v1.UpdateResult
@@ -579,7 +788,7 @@ export type UpdateResult = Message<"crdtmesh.v1.UpdateResult"> & {
  * Use `create(UpdateResultSchema)` to create a new message.
  */
 export const UpdateResultSchema: GenMessage<UpdateResult> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 13);
+  messageDesc(file_crdtmesh_v1_state, 17);
 
 /**
  * @generated from message crdtmesh.v1.DeleteStateRequest
@@ -615,7 +824,7 @@ export type DeleteStateRequest = Message<"crdtmesh.v1.DeleteStateRequest"> & {
  * Use `create(DeleteStateRequestSchema)` to create a new message.
  */
 export const DeleteStateRequestSchema: GenMessage<DeleteStateRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 14);
+  messageDesc(file_crdtmesh_v1_state, 18);
 
 /**
  * @generated from message crdtmesh.v1.DeleteStateResponse
@@ -641,7 +850,7 @@ export type DeleteStateResponse = Message<"crdtmesh.v1.DeleteStateResponse"> & {
  * Use `create(DeleteStateResponseSchema)` to create a new message.
  */
 export const DeleteStateResponseSchema: GenMessage<DeleteStateResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 15);
+  messageDesc(file_crdtmesh_v1_state, 19);
 
 /**
  * @generated from message crdtmesh.v1.CompareAndSetRequest
@@ -698,7 +907,7 @@ export type CompareAndSetRequest = Message<"crdtmesh.v1.CompareAndSetRequest"> &
  * Use `create(CompareAndSetRequestSchema)` to create a new message.
  */
 export const CompareAndSetRequestSchema: GenMessage<CompareAndSetRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 16);
+  messageDesc(file_crdtmesh_v1_state, 20);
 
 /**
  * @generated from message crdtmesh.v1.SwapRequest
@@ -737,7 +946,7 @@ export type SwapRequest = Message<"crdtmesh.v1.SwapRequest"> & {
  * Use `create(SwapRequestSchema)` to create a new message.
  */
 export const SwapRequestSchema: GenMessage<SwapRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 17);
+  messageDesc(file_crdtmesh_v1_state, 21);
 
 /**
  * @generated from message crdtmesh.v1.SwapResponse
@@ -784,7 +993,7 @@ export type SwapResponse = Message<"crdtmesh.v1.SwapResponse"> & {
  * Use `create(SwapResponseSchema)` to create a new message.
  */
 export const SwapResponseSchema: GenMessage<SwapResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 18);
+  messageDesc(file_crdtmesh_v1_state, 22);
 
 /**
  * @generated from message crdtmesh.v1.AwaitLockRequest
@@ -836,7 +1045,7 @@ export type AwaitLockRequest = Message<"crdtmesh.v1.AwaitLockRequest"> & {
  * Use `create(AwaitLockRequestSchema)` to create a new message.
  */
 export const AwaitLockRequestSchema: GenMessage<AwaitLockRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 19);
+  messageDesc(file_crdtmesh_v1_state, 23);
 
 /**
  * @generated from message crdtmesh.v1.AwaitLockResponse
@@ -862,7 +1071,7 @@ export type AwaitLockResponse = Message<"crdtmesh.v1.AwaitLockResponse"> & {
  * Use `create(AwaitLockResponseSchema)` to create a new message.
  */
 export const AwaitLockResponseSchema: GenMessage<AwaitLockResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 20);
+  messageDesc(file_crdtmesh_v1_state, 24);
 
 /**
  * @generated from message crdtmesh.v1.WatchStateRequest
@@ -933,7 +1142,7 @@ export type WatchStateRequest = Message<"crdtmesh.v1.WatchStateRequest"> & {
  * Use `create(WatchStateRequestSchema)` to create a new message.
  */
 export const WatchStateRequestSchema: GenMessage<WatchStateRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 21);
+  messageDesc(file_crdtmesh_v1_state, 25);
 
 /**
  * @generated from message crdtmesh.v1.WatchStateResponse
@@ -977,7 +1186,7 @@ export type WatchStateResponse = Message<"crdtmesh.v1.WatchStateResponse"> & {
  * Use `create(WatchStateResponseSchema)` to create a new message.
  */
 export const WatchStateResponseSchema: GenMessage<WatchStateResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 22);
+  messageDesc(file_crdtmesh_v1_state, 26);
 
 /**
  * @generated from message crdtmesh.v1.StateChange
@@ -1041,7 +1250,7 @@ export type StateChange = Message<"crdtmesh.v1.StateChange"> & {
  * Use `create(StateChangeSchema)` to create a new message.
  */
 export const StateChangeSchema: GenMessage<StateChange> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 23);
+  messageDesc(file_crdtmesh_v1_state, 27);
 
 /**
  * @generated from enum crdtmesh.v1.StateChange.Kind
@@ -1081,7 +1290,7 @@ export enum StateChange_Kind {
  * Describes the enum crdtmesh.v1.StateChange.Kind.
  */
 export const StateChange_KindSchema: GenEnum<StateChange_Kind> = /*@__PURE__*/
-  enumDesc(file_crdtmesh_v1_state, 23, 0);
+  enumDesc(file_crdtmesh_v1_state, 27, 0);
 
 /**
  * @generated from message crdtmesh.v1.SetDifference
@@ -1103,7 +1312,7 @@ export type SetDifference = Message<"crdtmesh.v1.SetDifference"> & {
  * Use `create(SetDifferenceSchema)` to create a new message.
  */
 export const SetDifferenceSchema: GenMessage<SetDifference> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 24);
+  messageDesc(file_crdtmesh_v1_state, 28);
 
 /**
  * @generated from message crdtmesh.v1.MapDifference
@@ -1120,7 +1329,7 @@ export type MapDifference = Message<"crdtmesh.v1.MapDifference"> & {
  * Use `create(MapDifferenceSchema)` to create a new message.
  */
 export const MapDifferenceSchema: GenMessage<MapDifference> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 25);
+  messageDesc(file_crdtmesh_v1_state, 29);
 
 /**
  * @generated from message crdtmesh.v1.KeyDifference
@@ -1151,7 +1360,7 @@ export type KeyDifference = Message<"crdtmesh.v1.KeyDifference"> & {
  * Use `create(KeyDifferenceSchema)` to create a new message.
  */
 export const KeyDifferenceSchema: GenMessage<KeyDifference> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 26);
+  messageDesc(file_crdtmesh_v1_state, 30);
 
 /**
  * @generated from message crdtmesh.v1.FlushWatchRequest
@@ -1170,7 +1379,7 @@ export type FlushWatchRequest = Message<"crdtmesh.v1.FlushWatchRequest"> & {
  * Use `create(FlushWatchRequestSchema)` to create a new message.
  */
 export const FlushWatchRequestSchema: GenMessage<FlushWatchRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 27);
+  messageDesc(file_crdtmesh_v1_state, 31);
 
 /**
  * @generated from message crdtmesh.v1.FlushWatchResponse
@@ -1196,7 +1405,7 @@ export type FlushWatchResponse = Message<"crdtmesh.v1.FlushWatchResponse"> & {
  * Use `create(FlushWatchResponseSchema)` to create a new message.
  */
 export const FlushWatchResponseSchema: GenMessage<FlushWatchResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 28);
+  messageDesc(file_crdtmesh_v1_state, 32);
 
 /**
  * Why a snapshot begins.
@@ -1266,6 +1475,28 @@ export const State: GenService<{
     methodKind: "unary";
     input: typeof ListStateRequestSchema;
     output: typeof ListStateResponseSchema;
+  },
+  /**
+   * Reads the rows of a table that meet conditions, page by page. The first query of each shape builds an index at this
+   * node. If that takes over half of the timeout, the response has no rows but a token, also for a count.
+   *
+   * @generated from rpc crdtmesh.v1.State.Select
+   */
+  select: {
+    methodKind: "unary";
+    input: typeof SelectRequestSchema;
+    output: typeof SelectResponseSchema;
+  },
+  /**
+   * A long poll for the result of a query, which has one page. It responds when the result's version is not
+   * `other_than`. After half of the timeout, it responds with only that version.
+   *
+   * @generated from rpc crdtmesh.v1.State.AwaitSelect
+   */
+  awaitSelect: {
+    methodKind: "unary";
+    input: typeof SelectRequestSchema;
+    output: typeof SelectResponseSchema;
   },
   /**
    * Applies operations to one entry, or to several entries of one shard, atomically on every node. If the level is not

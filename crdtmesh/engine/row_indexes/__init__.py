@@ -1,0 +1,1 @@
+"""The indexes that serve queries of tables. Read `index` first."""
