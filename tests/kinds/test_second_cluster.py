@@ -1,9 +1,11 @@
 """A second cluster of the same name does not replace the first one's state."""
 
 import asyncio
+from unittest import mock
 
 import pytest
 
+from crdtmesh.replication.quorum.mesh_use import UNDECIDED, USED, MeshUse
 from crdtmesh.sdk import CallError
 from tests.applications.machines import outcome, simulate
 from tests.programs.second_cluster import meet, system
@@ -77,3 +79,16 @@ def test_cluster_decides_nothing_after_an_interrupted_merge(end):
             assert 7 == await polled(cluster, book(cluster, "n3", 7))
 
     simulate(scenario, system, nodes=2, spare=2)
+
+
+@pytest.mark.stand_in
+def test_store_with_values_but_without_a_flag_counts_as_used():
+    async def scenario(cluster):
+        with mock.patch.object(MeshUse, "record"):  # stored data: 2.0.0 wrote no flags
+            await book(cluster, "n1", 1_000)
+        assert UNDECIDED == cluster.latest["n1"].engine.replica.bootstrap.use.level
+        await cluster.bring_back("n1")
+        await cluster.wait(2)
+        assert [USED, USED] == [cluster.latest[name].engine.replica.bootstrap.use.level for name in ("n1", "n2")]
+
+    simulate(scenario, system, nodes=2)

@@ -8,6 +8,7 @@ import sys
 
 import pytest
 from aiohttp import ClientSession
+from yarl import URL
 
 from crdtmesh.common import local_users
 from crdtmesh.edge.grpc_api.server.shared_port import SharedPort
@@ -16,6 +17,9 @@ from crdtmesh.sdk import Client
 from crdtmesh.sdk.errors import Forbidden
 from crdtmesh.sdk.host.host import Host
 from crdtmesh.sdk.transport.connection import open_channel
+from crdtmesh.ui.api import MeshApi
+from crdtmesh.ui.feed import Feed
+from crdtmesh.ui.server import serving
 from tests.e2e.cli import eventually
 from tests.e2e.streamed import system
 from tests.waits import HANG_S
@@ -108,3 +112,14 @@ async def test_another_user_needs_a_token_and_a_host_needs_its_role(nodes, tmp_p
             assert 1 == (await client.state.get("shop", "price", "LWWRegister")).value
         with pytest.raises(Forbidden, match="a host needs the role host"):
             await asyncio.wait_for(Host(system, grpc).run(), HANG_S)
+
+
+@pytest.mark.skipif(sys.platform != "linux" or os.geteuid() != 0, reason="only root can act as another user")
+async def test_web_ui_refuses_another_user():
+    async with serving(MeshApi({}, Feed({})), 0) as url, ClientSession() as session:
+        own = URL(url).authority
+        async with proxy(own) as other:
+            for address, status in ((own, 200), (other, 403)):
+                async with session.get(f"http://{address}/mesh/v1/", headers={"Host": own}) as reply:
+                    assert status == reply.status
+                    assert (status == 403) == ("usermod -aG root nobody" in await reply.text())
