@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from typing import Final, cast
 
 from crdtmesh.crdts.core.operations import Operation, SizedOperations
-from crdtmesh.crdts.core.values import VALUE_DEPTH_MAX, PlainValue
+from crdtmesh.crdts.core.values import VALUE_DEPTH_MAX, Encoded, PlainValue
 
 # Estimated bytes that an operation adds besides its arguments: dots, intervals and counts. Overestimating is harmless,
 # because an entry is measured exactly before an update is refused for its size.
@@ -24,6 +24,8 @@ def size_of(operations: Sequence[Operation]) -> int:
         for argument in operation.arguments:
             if isinstance(argument, (str, bytes)):
                 size += len(argument)
+            elif isinstance(argument, Encoded):
+                size += len(argument.data)
             elif not isinstance(argument, (int, float)) and argument is not None:
                 size += _size_within(argument, VALUE_DEPTH_MAX)
     return size

@@ -66,3 +66,17 @@ def test_change_is_seen_if_the_record_was_packed_since_it_was_cached():
     replica.update(key, records.operations(job._replace(priority=7)), ticket=None, wall_ms=job.asked_ms)
 
     assert 7 == store.find("j1").job.priority
+
+
+@pytest.mark.stand_in
+def test_older_ended_jobs_are_packed_and_keep_their_results(monkeypatch):
+    monkeypatch.setattr("crdtmesh.runtime.durable.jobs.store.ENDED_DECODED", 2)
+    cluster = Cluster("a")
+    for number in range(4):
+        cluster.submit("a", f"j{number}")
+        cluster.deliver()
+        cluster.finish("a", b"%d" % number)
+        cluster.deliver()
+    views = [cluster["a"].replica.peek(records.key_of(f"j{number}")) for number in range(4)]
+    assert [True, True, False, False] == [isinstance(view, PackedEntry) for view in views]
+    assert [b"0", b"1", b"2", b"3"] == [cluster.outcome("a", f"j{number}") for number in range(4)]
