@@ -12,7 +12,7 @@ from crdtmesh.runtime.durable.jobs.failover import Failover
 from crdtmesh.runtime.durable.jobs.jobs import Jobs
 from crdtmesh.runtime.durable.jobs.ready import ReadyJobs
 from crdtmesh.runtime.durable.jobs.records import Job, Kind
-from crdtmesh.runtime.durable.jobs.store import Record
+from crdtmesh.runtime.durable.jobs.store import JobStore, Record
 from crdtmesh.runtime.durable.jobs.submissions import Submissions
 from crdtmesh.runtime.kernel.crash_blame import CrashBlame
 from crdtmesh.runtime.records.records import Host
@@ -32,6 +32,11 @@ def start_jobs_before_catching_up(patch: Patch) -> None:
     Its jobs may have ended elsewhere meanwhile.
     """
     patch.setattr(LeaseView, "may_run_own_work", property(lambda self: True))
+
+
+def overlook_jobs_without_a_record(patch: Patch) -> None:
+    """Violates: a job's call implies its first version, also at another node and after a restart."""
+    patch.setattr(JobStore, "_implied", lambda self, name: None)
 
 
 def take_over_jobs_of_a_live_owner(patch: Patch) -> None:
@@ -210,6 +215,7 @@ PLANTED: Sequence[Planted] = (
     Planted(let_the_survivor_of_two_wait, one_of_two_stays_down),
     Planted(mistake_an_unused_lease_for_isolation, history=job_stories.idle_node_submits_to_a_dead_worker),
     Planted(never_take_over_jobs, an_owner_stays_down),
+    Planted(overlook_jobs_without_a_record, queued_jobs_in_crashes),
     Planted(overwrite_a_proposed_job_outcome, short_jobs),
     Planted(report_job_outcomes_unconfirmed, jobs_in_partitions),
     Planted(stall_the_queue_after_a_cancelled_job, one_slot),

@@ -50,6 +50,10 @@ class Failover:
         self.failed: frozenset[str] = frozenset()
         self.crashed: frozenset[str] = frozenset()
 
+    def may_run_jobs(self, node: str) -> bool:
+        """Whether another node has a link, or still owns an unfinished job."""
+        return node in self._routes.reachable or node in self._store.index.owners
+
     def is_missing(self, node: str) -> bool:
         """Whether a node cannot finish its jobs, because it is gone, lacks links to a majority, or has no disk."""
         if self._lease.is_survivor and node in self._lease.voters:

@@ -9,26 +9,29 @@ from tests.unit.crdtmesh.runtime.durable.helpers import restart
 from tests.unit.crdtmesh.runtime.durable.jobs.cluster import Cluster
 
 
-def versions(cluster, name="a", job="j1"):
-    return cluster[name].replica.read(key_of(job)).value()
+def written(cluster, name="a"):
+    """Returns how many dots a node knows in the shard of the job."""
+    shard = cluster[name].replica._systems.find_for(key_of("j1"))
+    return 0 if shard is None else len(shard.known)
 
 
 @pytest.mark.stand_in
 @pytest.mark.parametrize("has_host", [True, False])
-def test_one_event_stores_the_same_record_as_the_queue_does_with_two(monkeypatch, has_host):
+def test_one_event_stores_the_same_job_as_the_queue_does_with_two(monkeypatch, has_host):
     def submit():
         cluster = Cluster()
         if not has_host:
             cluster.lose_hosts("a")
             cluster.deliver()
+        before = written(cluster)
         cluster.submit("a")
-        return versions(cluster), cluster["a"].replica.read(key_of("j1")).version
+        return cluster.job("a"), written(cluster) - before
 
-    record, version = submit()
-    monkeypatch.setattr(FirstStep, "_is_next", lambda self, job: False)
-    queued_record, queued_version = submit()
-    assert queued_record == record
-    assert version < queued_version
+    job, dots = submit()
+    monkeypatch.setattr(FirstStep, "_is_ordinary", lambda self, job: False)
+    queued_job, queued_dots = submit()
+    assert queued_job == job
+    assert dots < queued_dots
 
 
 def test_first_attempt_is_counted_after_a_crash_of_the_node():
@@ -84,5 +87,5 @@ def test_lone_job_with_a_priority_needs_no_more_events_than_one_without():
     cluster.submit("a", "plain")
     cluster.submit("a", "urgent", priority="5")
     assert cluster.job("a", "urgent").run.is_running
-    plain, urgent = [cluster["a"].replica.read(key_of(job)).version for job in ("plain", "urgent")]
+    plain, urgent = [cluster["a"].replica.read(cluster.job("a", job).call_key).version for job in ("plain", "urgent")]
     assert plain == urgent
