@@ -58,26 +58,18 @@ type WatchEvent struct {
 // List yields the entries in the order of their keys. They are fetched page by page, so the result is not a snapshot.
 // The only option is [AtMajority].
 func (e Entries) List(ctx context.Context, options ...StateOption) iter.Seq2[NamedEntry, error] {
-	return e.list(ctx, termsOf(options), nil)
-}
-
-// list is List in a session. A node of the previous release would ignore it, so only tables pass one.
-func (e Entries) list(ctx context.Context, chosen stateTerms, session *Session) iter.Seq2[NamedEntry, error] {
+	chosen := termsOf(options)
 	return func(yield func(NamedEntry, error) bool) {
-		if chosen != (stateTerms{level: chosen.level, session: session}) {
+		if chosen != (stateTerms{level: chosen.level}) {
 			yield(NamedEntry{}, notApplied("invalid_request", "List takes no option other than AtMajority"))
 			return
 		}
 		request := &wire.ListStateRequest{System: e.prefix.system, Prefix: e.prefix.key, PageSize: pageSize, Level: chosen.level}
 		for {
-			request.After, request.WithTokens = session.tokens(e.prefix.system), session != nil
 			page, err := ask[wire.ListStateRequest, wire.ListStateResponse](ctx, e.prefix.mesh, "crdtmesh.v1.State/List", request)
 			if err != nil {
 				yield(NamedEntry{}, err)
 				return
-			}
-			for _, token := range page.GetTokens() {
-				session.saw(e.prefix.system, token, request.After, true)
 			}
 			for _, entry := range page.GetEntries() {
 				if !yield(namedEntry(entry.GetKey(), entry.GetValue()), nil) {

@@ -6,7 +6,6 @@ package crdtmesh
 import (
 	"encoding/json"
 	"fmt"
-	"math/big"
 	"reflect"
 	"regexp"
 	"slices"
@@ -130,49 +129,6 @@ func formatOfText(kind reflect.Type, text string) string {
 		return formatKeywords[TimeFormat]
 	}
 	return ""
-}
-
-// equal reports whether two values are equal, with their decimals and times compared by value.
-func (f *valueFormats) equal(a, b *wire.Data) bool {
-	if isSame := identity(a) == identity(b); isSame || f == nil {
-		return isSame
-	}
-	switch {
-	case f.Format == formatKeywords[TimeFormat]:
-		first, firstErr := time.Parse(time.RFC3339, a.GetText())
-		second, secondErr := time.Parse(time.RFC3339, b.GetText())
-		return firstErr == nil && secondErr == nil && first.Equal(second)
-	case f.Format == formatKeywords[DecimalFormat]:
-		first, second := decimalOf(a.GetText()), decimalOf(b.GetText())
-		return first != nil && second != nil && first.Cmp(second) == 0
-	case a.GetList() != nil && b.GetList() != nil:
-		return slices.EqualFunc(a.GetList().GetItems(), b.GetList().GetItems(), f.Items.equal)
-	case a.GetMap() != nil && b.GetMap() != nil:
-		return f.equalEntries(a.GetMap().GetEntries(), b.GetMap().GetEntries())
-	}
-	return false
-}
-
-func (f *valueFormats) equalEntries(a, b map[string]*wire.Data) bool {
-	for key, item := range a {
-		part := f.Properties[key]
-		if part == nil {
-			part = f.Entries
-		}
-		if other, isThere := b[key]; !isThere || !part.equal(item, other) {
-			return false
-		}
-	}
-	return len(a) == len(b)
-}
-
-// decimalOf returns nil for a text that is no decimal.
-func decimalOf(text string) *big.Rat {
-	if !decimalText.MatchString(text) {
-		return nil
-	}
-	number, _ := new(big.Rat).SetString(text)
-	return number
 }
 
 // declaredField is a key of declaredFormats.

@@ -62,16 +62,3 @@ func TestRowDeclaresItsDecimalsAndTimesOnceForEachConnection(t *testing.T) {
 		t.Errorf("expected %v after a reconnect, got %v", expected, found)
 	}
 }
-
-func TestNestedTimesAreEqualInAnyZoneAndCodesOnlyAsText(t *testing.T) {
-	utc := time.Date(2030, 1, 31, 0, 0, 0, 0, time.UTC)
-	tokyo := utc.In(time.FixedZone("", 9*3600))
-	declarations, a := declaredSaleFields(t, declaredSale{Amount: "007", Zip: "1.0", Paid: []time.Time{utc}, Due: map[string]*time.Time{"a": &utc}})
-	_, b := declaredSaleFields(t, declaredSale{Amount: "7", Zip: "1", Paid: []time.Time{tokyo}, Due: map[string]*time.Time{"a": &tokyo}})
-
-	for name, expected := range map[string]bool{"paid": true, "due": true, "price": false, "zip": false} {
-		if declarations.of(a)[name].equal(a[name], b[name]) != expected {
-			t.Errorf("%s: expected equality to be %v", name, expected)
-		}
-	}
-}

@@ -5,8 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"iter"
 	"reflect"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -163,30 +163,66 @@ func (t Table[T]) Delete(ctx context.Context, key any, options ...StateOption) (
 	return entry.Delete(ctx, rowType, options...)
 }
 
-// Where yields the rows whose fields have these values; nil selects all. Decimals and times are compared by value. It
-// reads the whole table as [Entries.List] does, and ends at the first error.
-func (t Table[T]) Where(ctx context.Context, equal map[string]any, options ...StateOption) iter.Seq2[T, error] {
-	return func(yield func(T, error) bool) {
-		wanted, err := t.rows.some(equal)
-		if err != nil {
-			yield(*new(T), t.invalid(err))
-			return
-		}
-		chosen, formats := termsOf(options), t.formats.of(wanted)
-		for entry, err := range t.entries.list(ctx, chosen, chosen.session) {
-			var row *T
-			if err == nil {
-				row, err = t.read(entry.Entry)
-			}
-			if err != nil {
-				yield(*new(T), err)
-				return
-			}
-			if row != nil && t.rows.matches(*row, wanted, formats) && !yield(*row, nil) {
-				return
-			}
-		}
+// UpdateMany is like Update for each key, but much faster, and returns how many rows it wrote. The keys are a slice of
+// text or integers. It checks that all rows exist before it writes the first. It is not atomic: after an error with the
+// outcome [Unknown], repeat it.
+func (t Table[T]) UpdateMany(ctx context.Context, keys any, fields map[string]any, options ...StateOption) (int, error) {
+	names, err := t.names(keys)
+	if err != nil {
+		return 0, err
 	}
+	changed, err := t.rows.some(fields)
+	if err != nil {
+		return 0, t.invalid(err)
+	}
+	if changed[t.rows.key] != nil {
+		return 0, t.changedKey()
+	}
+	if err := t.requireRows(ctx, names, options); err != nil || len(changed) == 0 {
+		return 0, err
+	}
+	updates := make([]*wire.KeyUpdate, len(names))
+	for i, name := range names {
+		updates[i] = t.change(Key{key: t.entries.prefix.key + name}, "update", changed)
+	}
+	return t.write(ctx, updates, t.formats.of(changed), options)
+}
+
+// DeleteMany is like Delete for each key, but much faster, and returns how many rows existed. The keys are a slice of
+// text or integers. It is not atomic.
+func (t Table[T]) DeleteMany(ctx context.Context, keys any, options ...StateOption) (int, error) {
+	names, err := t.names(keys)
+	if err != nil {
+		return 0, err
+	}
+	removal := &wire.Mutations{Operations: []*wire.Operation{{Name: "clear"}}}
+	updates := make([]*wire.KeyUpdate, len(names))
+	for i, name := range names {
+		updates[i] = &wire.KeyUpdate{Key: t.entries.prefix.key + name, Type: rowType, Mutations: removal}
+	}
+	return t.write(ctx, updates, nil, options)
+}
+
+// names returns the distinct keys of a slice as text.
+func (t Table[T]) names(keys any) ([]string, error) {
+	items := reflect.ValueOf(keys)
+	if items.Kind() != reflect.Slice || items.Type().Elem().Kind() == reflect.Uint8 {
+		return nil, t.invalid(fmt.Errorf("expected a slice of keys, got %T", keys))
+	}
+	names := make([]string, items.Len())
+	for i := range names {
+		entry, err := t.entry(items.Index(i).Interface())
+		if err != nil {
+			return nil, err
+		}
+		names[i] = entry.key[len(t.entries.prefix.key):]
+	}
+	slices.Sort(names)
+	return slices.Compact(names), nil
+}
+
+func (t Table[T]) changedKey() error {
+	return t.invalid(fmt.Errorf("the key %s can't be changed; insert a new row instead", t.rows.key))
 }
 
 // read returns nil for an entry that is not a row.
@@ -212,7 +248,7 @@ func (t Table[T]) edit(ctx context.Context, id *wire.Data, fields map[string]*wi
 		return err
 	}
 	if fields[t.rows.key] != nil {
-		return t.invalid(fmt.Errorf("the key %s can't be changed; insert a new row instead", t.rows.key))
+		return t.changedKey()
 	}
 	_, err = t.write(ctx, []*wire.KeyUpdate{t.change(key, "update", fields)}, t.formats.of(fields), options)
 	return err

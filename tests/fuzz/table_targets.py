@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import json
 from contextlib import suppress
 from typing import Final
@@ -14,7 +15,12 @@ from crdtmesh.cli.state.table_files.sheets import read_sheet
 from crdtmesh.common.row_schemas import keywords, merged
 from crdtmesh.common.state_formats import parse_format
 from crdtmesh.common.text_files import UnreadableText, decode
+from crdtmesh.crdts.errors import InvalidValue
 from crdtmesh.crdts.reverting import is_same
+from crdtmesh.edge.grpc_api.calls.failures import Failed
+from crdtmesh.edge.grpc_api.state.row_query import RowQuery, fields_of
+from crdtmesh.sdk.entries.selections import select_request
+from crdtmesh.ui.tables import conditions_in
 from tests.fuzz.engine import Target
 
 _MODULES: Final = ("crdtmesh.cli.state.table_files.",)
@@ -24,6 +30,13 @@ _CSV: Final = [
     b"id\tn\n1\t1 000\n2\t1.234\n",
     b',ID,p,d,t\n0,a,"1.190,00",9.50,10:00\n1,b,\'-2,NA,""\n,Total,3,,\n',
 ]
+_QUERY_MODULES: Final = (
+    "crdtmesh.ui.tables",
+    "crdtmesh.edge.grpc_api.state.row_query",
+    "crdtmesh.engine.row_indexes.cells",
+)
+_CONDITIONS: Final = [b'[["a", ">", "-1.50e3"], ["b", "in", ["10:00", null, {"$bytes": "AA=="}]], ["c", "!=", [1.0]]]']
+_FIELD_SCHEMAS: Final = ('{"format": "decimal"}', '{"format": "date-time"}', "{}")
 _SCHEMAS: Final = [
     b'{"format": "decimal", "default": "0"}',
     b'{"properties": {"a": {"items": {"format": "text"}}, "b": {"anyOf": [{"type": "number"}, {}]}}}',
@@ -64,7 +77,14 @@ def _declaration(data: bytes) -> None:
     parse_format(json.dumps({"url": "", "schema": schema}))
 
 
+def _conditions(data: bytes) -> None:
+    with suppress(ValueError, InvalidValue, Failed):
+        request = select_request(("inn", "lines"), conditions_in(data.decode()))
+        RowQuery("inn", request, dict(zip(fields_of(request), itertools.cycle(_FIELD_SCHEMAS))))
+
+
 TARGETS: Final = (
+    Target("table_conditions", _QUERY_MODULES, lambda: _CONDITIONS, _conditions),
     Target("table_formats", ("crdtmesh.common.row_schemas",), lambda: _SCHEMAS, _declaration),
     Target("table_csv", _MODULES, lambda: _CSV, _csv),
     Target("table_json_lines", _MODULES, lambda: _JSON_LINES, _json_lines),

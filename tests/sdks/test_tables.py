@@ -63,8 +63,23 @@ func main() {
 	missing := trees.Update(ctx, "t8", map[string]any{"meters": 1})
 	misspelt := trees.Update(ctx, "t7", map[string]any{"metres": 1})
 	deleted := must(trees.Delete(ctx, "n2"))
+	_, absent := trees.UpdateMany(ctx, []string{"n3", "t8"}, map[string]any{"meters": 9})
+	_, unknown := trees.Select(ctx, Query{Order: []string{"-metres"}})
+	query := Query{Where: []Condition{{"meters", ">", 2.5}}, Order: []string{"-meters"}, Limit: 2}
+	results := []any{CodeOf(absent), CodeOf(unknown)}
+	for rows, err := range trees.Follow(ctx, query, session) {
+		results = append(results, must(rows, err)[0].ID)
+		if len(rows) == 2 {
+			break
+		}
+		results = append(results, must(trees.UpdateMany(ctx, []string{"n5", "n5"}, map[string]any{"meters": 7})))
+	}
+	results = append(results, len(must(trees.Select(ctx, query))))
+	results = append(results, must(trees.DeleteMany(ctx, []string{"n5", "t8"})))
+	where := []Condition{{"meters", "in", []int{0, 7}}, {"note", "=", nil}}
+	results = append(results, must(trees.Count(ctx, where)))
 	codes := []string{CodeOf(exists), CodeOf(renamed), CodeOf(missing), CodeOf(misspelt)}
-	_ = json.NewEncoder(os.Stdout).Encode([]any{inserted, kept, found, deleted, must(trees.Get(ctx, "n2")), codes})
+	_ = json.NewEncoder(os.Stdout).Encode([]any{inserted, kept, found, deleted, must(trees.Get(ctx, "n2")), codes, results})
 }
 """
 
@@ -89,8 +104,18 @@ const renamed = await codeOf(mesh.table('farm/trees', { of }).get('t7'))
 const missing = await codeOf(trees.update('t8', { meters: 1 }))
 const misspelt = await codeOf(trees.update('t7', { metres: 1 }))
 const deleted = await trees.delete('n2')
+const absent = await codeOf(trees.updateMany(['n3', 't8'], { meters: 9 }))
+const query = { where: [['meters', '>', 2.5]], order: '-meters', limit: 2 }
+const results = [absent, await codeOf(trees.select({ order: '-metres' }))]
+for await (const rows of trees.follow({ ...query, session })) {
+  results.push(rows[0].id)
+  if (rows.length === 2) break
+  results.push(await trees.updateMany(['n5', 'n5'], { meters: 7 }))
+}
+results.push((await trees.select(query)).length, await trees.deleteMany(['n5', 't8']))
+results.push(await trees.count({ where: [['meters', 'in', [0, 7]], ['note', '=', null]] }))
 const codes = [exists, renamed, missing, misspelt]
-console.log(JSON.stringify([inserted, kept, found, deleted, await trees.get('n2'), codes]))
+console.log(JSON.stringify([inserted, kept, found, deleted, await trees.get('n2'), codes, results]))
 mesh.close()
 """
 
@@ -113,7 +138,8 @@ async def test_each_sdk_inserts_edits_and_filters_rows_alike(command, tmp_path):
         rows = await asyncio.to_thread(lambda: {row["id"]: row for row in trees.where()})
 
     codes = ["invalid_operation", "unreadable_answer", "invalid_operation", "invalid_operation"]
-    assert [1001, False, ["n1"], True, None, codes] == json.loads(printed)
-    assert 1001 == len(rows)
+    results = ["invalid_operation", "invalid_operation", "n1", 1, "n5", 2, 1, 998]
+    assert [1001, False, ["n1"], True, None, codes, results] == json.loads(printed)
+    assert 1000 == len(rows)
     assert {"id": "t7", "height": 0, "note": "canker"} == rows["t7"]
     assert {"id": "n0", "height": 0, "note": None} == rows["n0"]

@@ -84,7 +84,8 @@ async def table(world: World) -> None:
     for machine in world.machines:
         rows = [entry.value async for entry in machine.client.state.list("shop", parent="parcels")]
         assert not (fragments := [row for row in rows if row.keys() != {"id", "note"}]), fragments
-        packed = [row["id"] for row in rows if row["note"] == "packed"]
+        selected = await machine.client.table("shop", "parcels").select(("note", "=", "packed"))
+        packed = [row["id"] for row in selected]
         assert not (found := [*world.model.books["parcels"].differences(packed)]), f"{machine.name}: {found}"
 
 

@@ -144,6 +144,9 @@ async def table(clients: Clients, name: str) -> Outcome:
     async def write(client: Client) -> None:
         rows = client.table("shop", "parcels", write=clients.write, timeout=TIMEOUT_S)
         await rows.insert_many([{"id": name, "note": ""}], if_exists="keep")
+        await rows.insert({"id": f"draft of {name}", "note": ""}, if_exists="keep")
+        await rows.update_many([name, f"draft of {name}"], note="checked")
+        await rows.delete_many([f"draft of {name}"])
         await rows.update(name, note="packed")
         await rows.insert_many([{"id": name, "note": ""}], if_exists="keep")
 

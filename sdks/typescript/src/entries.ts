@@ -51,8 +51,14 @@ export class Entries<T = Value> {
   }
 
   /** Yields the entries in the order of their keys. They are fetched page by page, so the result is not a snapshot. */
-  list(options: Pick<StateOptions, 'level' | 'timeout' | 'signal'> = {}): AsyncGenerator<NamedEntry<T>, void> {
-    return listed(this.mesh, this, options)
+  async *list(options: Pick<StateOptions, 'level' | 'timeout' | 'signal'> = {}): AsyncGenerator<NamedEntry<T>, void> {
+    const level = options.level ? Level.MAJORITY : Level.DEFAULT
+    const request = { system: this.system, prefix: this.prefix, level, pageSize: PAGE_SIZE, pageToken: '' }
+    do {
+      const page = await this.mesh.ask(State.method.list, request, options)
+      for (const { key, value } of page.entries) yield { ...nameOf(key), value: decoded(value) as T }
+      request.pageToken = page.nextPageToken
+    } while (request.pageToken)
   }
 
   /**
@@ -76,23 +82,6 @@ export class Entries<T = Value> {
       if (message.snapshotComplete) yield { kind: 'complete' }
     }
   }
-}
-
-/** `Entries.list` with a session. A node of the previous release would ignore it, but has no tables. */
-export async function* listed<T>(
-  mesh: Transport,
-  { system, prefix }: Entries<T>,
-  options: Omit<StateOptions, 'type'>,
-): AsyncGenerator<NamedEntry<T>, void> {
-  const level = options.level ? Level.MAJORITY : Level.DEFAULT
-  const request = { system, prefix, level, pageSize: PAGE_SIZE, pageToken: '', withTokens: !!options.session }
-  do {
-    const after = options.session?.tokens(system) ?? []
-    const page = await mesh.ask(State.method.list, { ...request, after }, options)
-    for (const token of page.tokens) options.session?.saw(system, token, after, true)
-    for (const { key, value } of page.entries) yield { ...nameOf(key), value: decoded(value) as T }
-    request.pageToken = page.nextPageToken
-  } while (request.pageToken)
 }
 
 function nameOf(stored: StateKey | undefined): EntryName {

@@ -506,7 +506,8 @@ export class Mesh implements Transport {
         LockReleases.of(this).recordAnswer(askedAt)
         return answer
       } catch (reason) {
-        const isRead = [State.method.get, State.method.list, Streams.method.read].includes(method as never)
+        const { get, list, select, awaitSelect } = State.method
+        const isRead = [get, list, select, awaitSelect, Streams.method.read].includes(method as never)
         if (isRead && reason instanceof NodeSilent) continue
         const refusal = reason instanceof Failure && reason.outcome === 'not_applied' ? reason.code : ''
         if (refusal === 'storage_failed') storeResends++

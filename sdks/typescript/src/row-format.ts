@@ -51,13 +51,13 @@ export class RowFormat<T extends object> {
       if (!this.#defaults.has(name)) throw new TypeError(`${label}: the row in \`of\` has no field ${name}`)
     }
     for (const name of this.#defaults.keys()) this.#storedNames.set(name, renamed.get(name) ?? name)
-    this.key = this.#storedName(key ?? 'id')
+    this.key = this.storedName(key ?? 'id')
     this.known = [...this.#storedNames.values(), ...dropped].sort()
     if (new Set(this.known).size < this.known.length) {
       throw new TypeError(`${label}: a name is used twice in \`of\`, \`storedAs\` and \`dropped\``)
     }
     for (const [name, format] of Object.entries(formats as Record<string, FieldFormat | undefined>)) {
-      this.formats.set(this.#storedName(name), format)
+      this.formats.set(this.storedName(name), format)
     }
     for (const [name, stored] of this.#storedNames) {
       const initial = stored === this.key ? undefined : (this.#defaults.get(name) ?? undefined)
@@ -74,7 +74,7 @@ export class RowFormat<T extends object> {
   /** Returns some fields by their stored names. */
   some(fields: Partial<T>): Fields {
     const entries = Object.entries(fields as Fields)
-    return Object.fromEntries(entries.map(([name, value]) => [this.#storedName(name), value ?? null]))
+    return Object.fromEntries(entries.map(([name, value]) => [this.storedName(name), value ?? null]))
   }
 
   /** Returns the object of a stored row, if there is one. Throws if the row may have a field under another name. */
@@ -112,11 +112,16 @@ export class RowFormat<T extends object> {
     return this.some(Object.fromEntries(changed) as Partial<T>)
   }
 
+  /** Returns a field's schema for a query. A row that lacks a field without a default reads as null there. */
+  readingSchema(stored: string): string {
+    return JSON.stringify({ default: null, ...JSON.parse(this.schemas.get(stored) ?? '{}') })
+  }
+
   invalid(problem: string): MeshError {
     return notApplied('invalid_operation', `${this.label}: ${problem}`)
   }
 
-  #storedName(name: string): string {
+  storedName(name: string): string {
     const stored = this.#storedNames.get(name)
     if (stored === undefined) throw this.invalid(`the row in \`of\` has no field ${name.slice(0, 64)}`)
     return stored

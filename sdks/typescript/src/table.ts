@@ -1,10 +1,9 @@
 /** Tables of typed rows; see docs/guides/tables.md. */
 
 import { create, toBinary } from '@bufbuild/protobuf'
-import { Entries, listed } from './entries.js'
 import { failureOf, MeshError, notApplied } from './errors.js'
-import { isEqual } from './row-declarations.js'
 import { type Fields, RowFormat, type TableOptions } from './row-format.js'
+import { type Condition, type Query, Selection } from './row-queries.js'
 import { StateEntry, type StateOptions } from './state.js'
 import type { Transport } from './transport.js'
 import { copyOf, identity, toData, type Value } from './values.js'
@@ -92,15 +91,70 @@ export class Table<T extends object> {
     return this.#entry(key).delete({ ...options, type: ROW_TYPE })
   }
 
-  /** Yields the rows whose fields have these values, or all rows. It reads the whole table, as `Entries.list` does. */
+  /**
+   * Like `update` for each key, but much faster, and resolves to how many rows it wrote. It checks that all rows exist
+   * before it writes the first. It is not atomic: after an error with the outcome `unknown`, repeat it.
+   */
+  async updateMany(keys: Iterable<RowKey>, fields: Partial<T>, options: RowOptions = {}): Promise<number> {
+    const [names, changed] = [this.#names(keys), this.#rows.some(fields)]
+    this.#refuseKey(changed)
+    const updates = names.map((name) => this.#change(this.#entry(name).key, 'update', [changed, this.#rows.known]))
+    const missing = await this.#selection(options).firstMissing(names)
+    if (missing !== undefined) {
+      throw this.#rows.invalid(`this node has no row with the key ${missing.slice(0, 64)}; create it with insert`)
+    }
+    return Object.keys(changed).length ? this.#write(updates, options) : 0
+  }
+
+  /** Like `delete` for each key, but much faster, and resolves to how many rows existed. It is not atomic. */
+  async deleteMany(keys: Iterable<RowKey>, options: RowOptions = {}): Promise<number> {
+    const updates = this.#names(keys).map((name) => this.#change(this.#entry(name).key, 'clear', []))
+    return this.#write(updates, options)
+  }
+
+  /** Yields the rows whose fields have these values, or all rows. Unlike `select`, it holds only one page in memory. */
   async *where(equal: Partial<T> = {}, options: RowOptions = {}): AsyncGenerator<T, void> {
-    const wanted = Object.entries(this.#rows.some(equal))
-    const entries = new Entries<Fields>(this.mesh, this.system, '').of(this.name)
-    for await (const { type, value } of listed(this.mesh, entries, options)) {
-      const row = type === ROW_TYPE ? this.#rows.read(value) : undefined
-      if (row === undefined) continue
-      const fields = wanted.length ? this.#rows.stored(row) : {}
-      if (wanted.every(([name, each]) => isEqual(this.#rows.formats.get(name), each, fields[name] ?? null))) yield row
+    const where = Object.entries(equal).map(([name, value]) => [name, '=', value] as unknown as Condition<T>)
+    for await (const page of this.#selection({ ...options, where }).pages()) {
+      for (const row of page) yield this.#rows.read(row) as T
+    }
+  }
+
+  /**
+   * Resolves to the rows of a query: `select({ where: [['price', '>', 10]], order: '-price', limit: 5 })`. Ties, and
+   * rows without an order, go by their keys as text. Rejects if compared values have no common order.
+   */
+  async select(query: Query<T> & RowOptions = {}): Promise<T[]> {
+    const pages = await Array.fromAsync(this.#selection(query).pages())
+    return pages.flat().map((row) => this.#rows.read(row) as T)
+  }
+
+  /** Resolves to the number of rows that meet all conditions. */
+  async count(query: Pick<Query<T>, 'where'> & RowOptions = {}): Promise<number> {
+    return this.#selection(query).count()
+  }
+
+  /**
+   * Yields the whole result of `select` now, and again after each change, until `signal` is aborted. A slow reader
+   * skips results. After the first result it waits for a lost node.
+   */
+  async *follow(query: Query<T> & RowOptions = {}): AsyncGenerator<T[], void> {
+    for await (const rows of this.#selection(query).results()) yield rows.map((row) => this.#rows.read(row) as T)
+  }
+
+  #selection(query: Query<T> & RowOptions): Selection<T> {
+    return new Selection(this.mesh, this, this.#rows, query)
+  }
+
+  /** Returns the distinct keys as text. */
+  #names(keys: Iterable<RowKey>): string[] {
+    if (typeof keys === 'string') throw this.#rows.invalid(`expected a list of keys, got ${keys.slice(0, 64)}`)
+    return [...new Set(Array.from(keys, (key) => this.#entry(key).key.slice(this.name.length + 1)))]
+  }
+
+  #refuseKey(fields: Fields): void {
+    if (Object.hasOwn(fields, this.#rows.key)) {
+      throw this.#rows.invalid(`the key ${this.#rows.key} can't be changed; insert a new row instead`)
     }
   }
 
@@ -112,9 +166,7 @@ export class Table<T extends object> {
   }
 
   async #edit(key: unknown, fields: Fields, options: RowOptions): Promise<void> {
-    if (Object.hasOwn(fields, this.#rows.key)) {
-      throw this.#rows.invalid(`the key ${this.#rows.key} can't be changed; insert a new row instead`)
-    }
+    this.#refuseKey(fields)
     const update = this.#change(this.#entry(key).key, 'update', [fields, this.#rows.known])
     if (Object.keys(fields).length) await this.#write([update], options)
   }

@@ -133,6 +133,12 @@ class _Rows(_Drawer):
     def write_delete(self, level):
         return Step("table", "delete", (self._key(),), {}, level)
 
+    def write_update_many(self, level):
+        return Step("table", "update_many", ([self._key(), self._key()],), {"note": self.dice.randrange(3)}, level)
+
+    def write_delete_many(self, level):
+        return Step("table", "delete_many", ([self._key(), self._key()],), {}, level)
+
     def act_import(self, level):
         """Only an act, because a history of this size would be slow."""
         keys = [*_ROW_KEYS, *range(_BULK_ROWS if self.dice.random() < 0.15 else 2)]
@@ -146,6 +152,15 @@ class _Rows(_Drawer):
 
     def act_where(self, level):
         return Step("table", "where", (), self.maybe(size=1), level)
+
+    def read_select(self, level):
+        return Step("table", "select", (("size", ">=", 1),), self.maybe(order="-size") | self.maybe(limit=2), level)
+
+    def read_count(self, level):
+        return Step("table", "count", (("size", "!=", 1),), {}, level)
+
+    def read_follow(self, level):
+        return Step("table", "follow", (("size", "<", 2),), self.maybe(order="size") | self.maybe(limit=2), level)
 
 
 class _Streams(_Drawer):

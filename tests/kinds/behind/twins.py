@@ -9,6 +9,7 @@ cheap. To repeat a failure, run its hundred.
 
 import argparse
 import asyncio
+import contextlib
 import inspect
 import sys
 import time
@@ -67,6 +68,9 @@ class _Copy:
         else:
             handle = client.stream(SHOP, self._name, write=step.level)
         reply = getattr(handle, step.method)(*step.arguments, **step.options)
+        if (step.handle, step.method) == ("table", "follow"):
+            async with contextlib.aclosing(reply):
+                return await anext(reply)
         if step.method == "follow":
             return await self._follow(reply)
         return await reply if inspect.isawaitable(reply) else [getattr(each, "value", each) async for each in reply]

@@ -5,6 +5,7 @@ import datetime as dt
 import json
 import sqlite3
 from decimal import Decimal
+from urllib.parse import urlencode
 
 import pytest
 
@@ -56,6 +57,9 @@ class Readers:
 
     def python_dict(self):
         self._check_handle(lambda equal: self._at.client.table(self._system, self._name).where(**equal), is_later=False)
+        table = self._at.client.table(self._system, self._name)
+        self._check_selections(lambda condition, order: table.select(condition, order=order))
+        same(len(self._case.rows), table.count())
 
     def go(self):
         self._check_program("go")
@@ -66,6 +70,17 @@ class Readers:
     def http(self):
         entries = self._at.http(f"state/{self._system}?parent={self._name}")["entries"]
         same(self._case.rows, by_id(entry["value"] for entry in entries))
+        self._check_selections(self._selected_over_http)
+
+    def _selected_over_http(self, condition, order):
+        where = json.dumps([condition], default=str)
+        return self._at.http(f"tables/{self._path}?{urlencode({'where': where, 'order': order}, doseq=True)}")["rows"]
+
+    def _check_selections(self, select):
+        for query in (each for each in self._case.queries if each.field != "tip"):
+            order = ["-" * query.is_descending + query.order, "id"]
+            found = select((query.field, query.operator, query.operand), order)
+            same([row["id"] for row in query.matching(self._case.rows)], [row["id"] for row in found], query)
 
     def live_copy(self):
         with self._at.client.live(self._system, parent=self._name) as copy:
