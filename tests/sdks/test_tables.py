@@ -79,7 +79,8 @@ func main() {
 	where := []Condition{{"meters", "in", []int{0, 7}}, {"note", "=", nil}}
 	results = append(results, must(trees.Count(ctx, where)))
 	codes := []string{CodeOf(exists), CodeOf(renamed), CodeOf(missing), CodeOf(misspelt)}
-	_ = json.NewEncoder(os.Stdout).Encode([]any{inserted, kept, found, deleted, must(trees.Get(ctx, "n2")), codes, results})
+	printed := []any{inserted, kept, found, deleted, must(trees.Get(ctx, "n2")), codes, results}
+	_ = json.NewEncoder(os.Stdout).Encode(printed)
 }
 """
 

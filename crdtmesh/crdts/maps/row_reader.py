@@ -59,7 +59,9 @@ class RowReader:
         row: dict[str, Any] | None = None
         for _, _, data in (wholes := store.keys.get(WHOLE_KEY, {})).values():
             self.read_bytes += len(data)
-            row = _fields_in(decoder.value(data)) if len(wholes) == 1 else None
+            if len(wholes) == 1:
+                items = values.dict_after_time_in(data)  # saves decoding the list around the fields
+                row = _fields_in(decoder.value(data)) if items is None else decoder.container(values.DICT_CODE, items)
         if row is None:
             return ROW.value(store)
         for key, writes in store.keys.items():

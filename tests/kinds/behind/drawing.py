@@ -153,13 +153,13 @@ class _Rows(_Drawer):
     def act_where(self, level):
         return Step("table", "where", (), self.maybe(size=1), level)
 
-    def read_select(self, level):
+    def act_select(self, level):
         return Step("table", "select", (("size", ">=", 1),), self.maybe(order="-size") | self.maybe(limit=2), level)
 
-    def read_count(self, level):
+    def act_count(self, level):
         return Step("table", "count", (("size", "!=", 1),), {}, level)
 
-    def read_follow(self, level):
+    def act_follow(self, level):
         return Step("table", "follow", (("size", "<", 2),), self.maybe(order="size") | self.maybe(limit=2), level)
 
 

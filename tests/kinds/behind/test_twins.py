@@ -78,6 +78,8 @@ def test_each_write_is_drawn_at_each_level_and_in_the_missed_history(cases):
         "delete",
         "insert",
         "insert_many",
+        "update_many",
+        "delete_many",
         "save",
         "append",
         "append_many",

@@ -10,12 +10,15 @@ from crdtmesh.replication.state.expiry.expiry import Expiry
 from crdtmesh.replication.state.shards.entry_table import EntryTable
 from crdtmesh.replication.state.shards.systems import Systems
 
-STEP_ROWS: Final = 250
+STEP_ROWS: Final = 100
 STEP_BYTES: Final = 64 * 1024
-"""A step of the event loop ends after this many rows or stored bytes, which take a few milliseconds."""
+"""A step of the event loop ends after this many rows or stored bytes, which take about two milliseconds.
+
+Another request needs several loop iterations, and waits for a step in each.
+"""
 
 # Checking this many keys for a prefix takes as long as reading `STEP_ROWS` rows.
-_STEP_KEYS: Final = 10_000
+_STEP_KEYS: Final = 5_000
 
 
 class TableRows:
