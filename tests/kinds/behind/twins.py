@@ -157,7 +157,8 @@ def limit_of(case, way):
     """Returns the stated limit that lets a case differ from its twin; empty if there is none."""
     act = case.act
     level = act.level or act.options.get("read") or act.options.get("write") or "local"
-    if act.method in ("get", "list", "page", "where", "read"):
+    is_query = case.kind == "rows" and act.method in ("where", "select", "count", "follow")
+    if is_query or act.method in ("get", "list", "page", "read"):
         if level in ("local", "to(2)"):
             return "a read below a majority shows what its nodes have"
         misses_office = way == "only voter" or (way == "two return" and level == "majority")
