@@ -8,6 +8,7 @@ Such a value stays hidden. Calls see an empty state, and their writes carry the 
 
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
+from crdtmesh.runtime.state import applied_ids
 from crdtmesh.runtime.state.held_ids import split_held
 from crdtmesh.runtime.state.opaque_state import lineage_in
 from crdtmesh.runtime.turns.deduplication.site_work import receipt_owners
@@ -21,8 +22,10 @@ def is_needed(replica: Replica, state: EntryKey, wall_ms: int) -> bool:
     if entry is None:
         return False
     lineage = lineage_in(entry.store)
-    if lineage.operations and lineage.has_done(DELETION_ID, wall_ms=replica.ids_now_ms(wall_ms)):
+    if applied_ids.has_done(replica, state, lineage, DELETION_ID, wall_ms=replica.ids_now_ms(wall_ms)):
         return True
     held, _ = split_held(lineage.operations)
     owners = [*pinned_owners(lineage.pins), *receipt_owners(lineage.receipts), *([] if held is None else held.owners())]
+    if lineage.journal:
+        owners += replica.journal.owners(state, lineage.generation)
     return any(map(replica.can_run, owners))

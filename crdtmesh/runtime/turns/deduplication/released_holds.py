@@ -1,8 +1,8 @@
 """The holds that this node has recently dropped from opaque states, because their work had ended (`state.held_ids`).
 
 An attempt of that work may still be in flight: a partition can delay a pipe, forward or nested call until another node
-has taken the work over and finished it. On a busy state, later ids displace that call's id from the window within
-seconds, so it would be applied again.
+has taken the work over and finished it. previous release: until the upgrade gate latches, a busy state's later ids
+displace that call's id from the window within seconds, so it would be applied again.
 
 The holds are kept in memory, because each write of a state carries all of its ids. If the state moves to another node,
 or this node restarts, `late_attempts` refuses the call, but only if its sender had lost its lease before sending it.

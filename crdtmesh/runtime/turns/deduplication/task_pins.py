@@ -1,6 +1,6 @@
 """Pins: deduplication records by which an opaque state applies a durable call or message (a *task*) exactly once.
 
-Operation ids are not enough. An id is forgotten after ten minutes or 1,024 later ids, but a node that was offline may
+Operation ids are not enough. An id is forgotten after ten minutes, but a node that was offline may
 still hold the task after that. So a turn also stores a hash of its task's key, the *pin*, in the value that it writes:
 
 1. A pinned task is not run again.
@@ -256,6 +256,11 @@ def pinned_owners(pins: bytes) -> list[bytes]:
     """Returns the tasks that a state's pins may stand for. A pin does not show whether it is a `routed_pin`."""
     names = [pin[_SECOND_BYTES:] for pin in _split(pins) if not pin.endswith(_DISPLACED)]
     return [*names, *map(routed_pin, names)]
+
+
+def has_room_for(pins: bytes, count: int) -> bool:
+    """Whether a state can take this many further pins without displacing one."""
+    return len(pins) // _PIN_BYTES + count < PINS_MAX
 
 
 def may_have_displaced(pins: bytes, due_ms: int) -> bool:

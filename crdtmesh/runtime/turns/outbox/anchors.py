@@ -6,6 +6,7 @@ An outbox is stored beside its actor or its topic, and another release may have 
 from crdtmesh.common.entry_keys import INSTANCE_SEPARATOR
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.entries.operation_ids import IDS_MARK, IDS_TYPE, ids_key, searchable
+from crdtmesh.replication.state.journal.journal import JOURNAL_MARK
 from crdtmesh.runtime.address import state_key
 from crdtmesh.runtime.kernel.kernel import Kernel
 from crdtmesh.runtime.records.records import Turn
@@ -35,5 +36,5 @@ class OutboxAnchors:
         return [
             (name, row or searchable(replica.read(EntryKey(system, name, IDS_TYPE))))
             for name, row in replica.marked_rows(system, IDS_TYPE, IDS_MARK)
-            if INSTANCE_SEPARATOR not in name
+            if INSTANCE_SEPARATOR not in name and JOURNAL_MARK not in name
         ]

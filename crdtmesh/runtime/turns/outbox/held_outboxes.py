@@ -23,6 +23,7 @@ from crdtmesh.replication.update import Part, Update
 from crdtmesh.runtime.hazards import Hazard
 from crdtmesh.runtime.kernel.kernel import Kernel
 from crdtmesh.runtime.records.records import Turn
+from crdtmesh.runtime.state import applied_ids
 from crdtmesh.runtime.state.ancestry import ancestry_in, is_derived_job
 from crdtmesh.runtime.state.durable_calls import DurableCall, cancelled_by, has_call_id, job_submitted_by, turn_name
 from crdtmesh.runtime.turns.deduplication.ignored_fields import may_lack_field
@@ -75,7 +76,7 @@ def deduplicate(kernel: Kernel, turn: Turn, anchor: EntryKey, prefix: str, ancho
     """
     name = turn_name(turn.actor, turn.outbox_names)
     signature = _Signature(bytes.fromhex(prefix)[:_HASH_BYTES], turn.outbox_outline)
-    has_holds = operation_ids.has_holds_of(kernel.replica.read(operation_ids.ids_key(anchor)), turn.work.owner)
+    has_holds = applied_ids.has_holds_of(kernel.replica, anchor, turn.work.owner)
     is_retry = has_holds and _is_held(kernel, turn, anchor, name)
     if is_retry:
         if any(job and not is_derived_job(job) for job in map(job_submitted_by, turn.outbox_calls)):
@@ -123,7 +124,7 @@ def _record_revoked(kernel: Kernel, turn: Turn) -> None:
 
 
 def _is_held(kernel: Kernel, turn: Turn, anchor: EntryKey, name: str) -> bool:
-    ids = kernel.replica.read(operation_ids.ids_key(anchor))
+    ids = applied_ids.records(kernel.replica, anchor, name)
     return operation_ids.held_since_ms(ids, name, turn.work.owner, NO_JOBS_MS) < NO_JOBS_MS
 
 

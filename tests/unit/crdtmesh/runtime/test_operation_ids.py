@@ -12,9 +12,8 @@ from crdtmesh.replication.state.entries.operation_ids import (
     OPERATION_ID_MS,
     OPERATION_IDS_PER_KEY_MAX,
     PRUNE_EVERY,
-    IdSource,
-    count_with_prefix,
     ids_key,
+    ids_with_prefix,
 )
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import ErrorCode, Outcome
@@ -230,7 +229,7 @@ def test_stateless_actor_refuses_operation_ids() -> None:
 @pytest.mark.sampled(1)
 @pytest.mark.slow
 @pytest.mark.parametrize("type_name", ["PNCounter", None])
-def test_ids_of_tasks_displace_each_other_but_not_those_of_clients(type_name: str | None) -> None:
+def test_ids_of_tasks_displace_no_id(type_name: str | None) -> None:
     node = Node()
     host = node.connect(definition(TILL, type_name, is_stateful=True))
     node.enlist("a")
@@ -242,7 +241,7 @@ def test_ids_of_tasks_displace_each_other_but_not_those_of_clients(type_name: st
         )
         answer(host, one(host))
     assert b"95" == node.reply(once(node, TILL, "echo")).payload
-    assert [IdSource.TASK] == list(node.replica.evicted_ids)
+    assert not node.replica.evicted_ids
 
 
 def test_nested_call_that_was_applied_before_the_upgrade_is_replayed() -> None:
@@ -286,4 +285,4 @@ def test_id_that_a_lost_write_has_recorded_too_is_not_taken_for_another_call() -
     records = [("family-a", node.wall_ms + 4), ("family-a", node.wall_ms + 8), ("family-b", node.wall_ms + 8)]
     operations = [Operation("add", (record,)) for record in records]
     node.replica.update(ids_key(STOCK_KEY), operations, ticket=None, wall_ms=node.wall_ms)
-    assert 2 == count_with_prefix(node.replica.read(ids_key(STOCK_KEY)), "family")
+    assert 2 == len(ids_with_prefix(node.replica.read(ids_key(STOCK_KEY)), "family"))

@@ -241,7 +241,9 @@ def test_ids_merged_from_many_nodes_block_no_update_and_are_pruned() -> None:
         once(mesh, "a", f"{number}")
     kept = mesh.value("a", ids_key(STOCK))
     assert isinstance(kept, tuple)
-    assert OPERATION_IDS_PER_KEY_MAX <= len(kept) <= OPERATION_IDS_PER_KEY_MAX + PRUNE_EVERY
+    assert len(kept) <= OPERATION_IDS_PER_KEY_MAX + PRUNE_EVERY
+    for part in range(3):
+        once(mesh, "a", f"{part}.0")
     assert 50 == mesh.value("a", STOCK)
 
 

@@ -273,13 +273,13 @@ def test_empty_result_of_an_opaque_state_is_missing_only_without_its_records(nod
 
 
 @pytest.mark.slow
-def test_oldest_results_are_dropped_first_and_leave_actions_and_nested_results_alone(node, host):
+def test_oldest_results_move_to_the_journal_and_leave_actions_and_nested_results_alone(node, host):
     count = IDS_BYTES_SOFT // RESULT_BYTES_MAX + 5
     for number in range(count):
         call(node, STOCK, name=f"order-{number}")
         finish(host, LARGEST)
         node.advance(4)
-    assert STATE_REPEATED == node.reply(call(node, STOCK, name="order-0")).type_url
+    assert LARGEST == node.reply(call(node, STOCK, name="order-0")).payload
     assert ErrorCode.INVALID_REQUEST is node.failure(call(node, STOCK, "add", name="order-0")).code
     assert LARGEST == node.reply(call(node, STOCK, name=f"order-{count - 100}")).payload
     assert len(node.value(results_key(STOCK_KEY))) * RESULT_BYTES_MAX <= IDS_BYTES_SOFT

@@ -1,0 +1,1 @@
+"""The id journal: the operation ids that have left a key's short windows, while a retry may still need them."""
