@@ -24,6 +24,7 @@ from simulations.planted.failovers import PLANTED as PLANTED_FAILOVERS
 from simulations.planted.flows import PLANTED as PLANTED_FLOWS
 from simulations.planted.handovers import PLANTED as PLANTED_HANDOVERS
 from simulations.planted.histories import PLANTED as PLANTED_HISTORIES
+from simulations.planted.ids import PLANTED as PLANTED_IDS
 from simulations.planted.instances import PLANTED as PLANTED_INSTANCES
 from simulations.planted.jobs import PLANTED as PLANTED_JOBS
 from simulations.planted.late_retries import PLANTED as PLANTED_LATE_RETRIES
@@ -62,6 +63,7 @@ BUGS: Final = (
     *PLANTED_OUTBOX_CALLS,
     *PLANTED_TASKS,
     *PLANTED_LATE_RETRIES,
+    *PLANTED_IDS,
     *PLANTED_HISTORIES,
     *PLANTED_PROJECTIONS,
     *PLANTED_STOCK,

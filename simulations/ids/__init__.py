@@ -1,0 +1,1 @@
+"""Stories of busy keys, whose operation ids move to the journal."""
