@@ -37,7 +37,8 @@ def lines(cluster, node="n1", of=Line, **options):
 def any_line(draw, key):
     zone = dt.timezone(dt.timedelta(hours=draw.randint(-9, 9)))
     at = START + dt.timedelta(hours=draw.randint(0, 9), microseconds=draw.choice([0, 500_000]))
-    return Line(key, draw.choice(["a", "B", "ä", "007", "", "'; --"]), Decimal(draw.choice(PRICES)), at.astimezone(zone))
+    seat = draw.choice(["a", "B", "ä", "007", "", "'; --"])
+    return Line(key, seat, Decimal(draw.choice(PRICES)), at.astimezone(zone))
 
 
 @simulated(idle, seeds=1)
@@ -56,7 +57,11 @@ async def test_queries_equal_a_filter_through_a_partition_and_a_restart(cluster)
         await (writer.delete(key) if step % 4 == 0 else writer.insert(any_line(draw, key), if_exists="overwrite"))
         await cluster.advance(10 if step in (20, 30) else 0.3)
         rows = [row for key in sorted(range(20), key=str) if (row := await lines(cluster).get(key))]
-        field, how, order = draw.choice(["seat", "price", "at"]), draw.choice([*OPERATORS]), draw.choice(["price", "-at"])
+        field, how, order = (
+            draw.choice(["seat", "price", "at"]),
+            draw.choice([*OPERATORS]),
+            draw.choice(["price", "-at"]),
+        )
         value = getattr(any_line(draw, 0), field)
         rows = [row for row in rows if OPERATORS[how](getattr(row, field), value)]
         assert len(rows) == await lines(cluster).count((field, how, value))
@@ -88,7 +93,7 @@ async def test_follower_gets_each_other_result_also_after_a_restart(cluster):
 
     async def follow():
         async for rows in table.follow(order="-price", limit=2):
-            seen.append([(row.id, row.seat) for row in rows])
+            seen.append([(row.id, row.seat) for row in rows])  # noqa: PERF401 - it never ends
 
     await table.insert_many(Line(key, price=Decimal(key)) for key in (9, 10, 11))
     task = asyncio.create_task(follow())
