@@ -48,6 +48,8 @@ class Seat:
     @action
     def book(self, ctx: Context[dict[str, str]], node: str) -> None:
         """Books the seat for a visitor at a node, unless it is taken."""
+        if not node.strip():
+            raise Refused("no_name", "name the node at which the seat is booked")
         if "holder" in ctx.state:
             raise Refused("taken", f"the seat was booked at {ctx.state['holder']}")
         ctx.state["holder"] = node

@@ -16,6 +16,7 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.errors import MeshError, StartError
 from crdtmesh.sdk.client.client import Client
 from crdtmesh.sdk.errors import CallError
+from crdtmesh.sdk.handles.streams import Record
 from crdtmesh.trial.application import ACTORS, BILLING, NOTE, SYSTEM
 from crdtmesh.trial.cluster import Cluster
 from crdtmesh.trial.editors import Editors, calculating
@@ -28,6 +29,11 @@ from crdtmesh.ui.server import serving, source_of
 INTERVAL_S: Final = 0.5
 
 FIRST_NOTE: Final = "Type here, on both sides of a partition.\n"
+TREES: Final[list[dict[str, Any]]] = [
+    {"id": key, "variety": variety, "planted": 2012 + key, "height": 7.5 - key / 2, "is_pruned": key % 4 == 0}
+    for key, variety in enumerate(("Topaz", "Gala", "Boskoop") * 4, 1)
+]
+READINGS: Final = [Record({"moisture": 31.5 - step}, f"plot-{1 + step % 2}") for step in range(6)]
 _MEET_TIMEOUT_S: Final = 60.0
 
 
@@ -54,12 +60,13 @@ class Supervisor:
         """
         sources = {name: source_of(client) for name, client in self.clients.items()}
         api = MeshApi(sources, Feed(sources, interval_s=INTERVAL_S, others=(self._tell,)), trial=self._buttons())
-        editors = Editors(self.cluster.nodes)
+        editors, ready = Editors(self.cluster.nodes), asyncio.Event()
         async with contextlib.AsyncExitStack() as stack:
-            address = await stack.enter_async_context(serving(api, port, sockets=editors.serve))
+            address = await stack.enter_async_context(serving(api, port, sockets=editors.serve, ready=ready))
             await stack.enter_async_context(self.started())
             await self._prepare()
             await stack.enter_async_context(calculating(next(iter(self.cluster.nodes.values()))))
+            ready.set()
             yield address
 
     @contextlib.asynccontextmanager
@@ -97,6 +104,8 @@ class Supervisor:
             await first.state.update(SYSTEM, NOTE, "Text", Operation("set", (FIRST_NOTE,)))
         await first.state.update(SYSTEM, "shopping", "ORSet", [Operation("add", (item,)) for item in ("bread", "milk")])
         await first.state.update(SYSTEM, "colour", "MVRegister", Operation("set", ("green",)))
+        await first.table(SYSTEM, "trees").insert_many(TREES)
+        await first.stream(SYSTEM, "soil").append_many(READINGS)
 
     # --- updates for the web UI
 
@@ -109,10 +118,11 @@ class Supervisor:
                 await asyncio.wait_for(changed.wait(), INTERVAL_S)
 
     def view(self) -> dict[str, Any]:
-        """Returns the nodes' conditions, the partitions and the state of the load."""
+        """Returns the nodes' conditions and endpoints, the partitions and the state of the load."""
         load, outcomes = self.load, self.load.ledger.outcomes
         return {
             "nodes": {name: node.condition for name, node in self.cluster.nodes.items()},
+            "endpoints": {name: node.grpc for name, node in self.cluster.nodes.items()},
             "cuts": sorted(sorted(cable) for cable in self.cluster.cuts),
             "load": {
                 "is_on": load.is_on,

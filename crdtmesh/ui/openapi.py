@@ -352,7 +352,9 @@ def _streams() -> dict[str, Schema]:
         operation["responses"]["200"]["content"] = {"text/event-stream": {"schema": _TEXT}}
     summary = "Removes a stream's records from `before` or `after` a time, or `all`"
     trim = _operation(summary, _object(removed=_INTEGER), ("before", "after", "all", "write"))
+    streams = _object(streams=_list(_object(name=_TEXT, records=_INTEGER, bytes=_INTEGER)))
     return {
+        "streams/{system}": _get("The streams that have records, with their sizes", streams),
         "streams/{system}/{name}": {
             **_get("A stream's records by time, in pages", page, "key", "since", "until", "last", "page_token"),
             "post": _operation("Appends records to a stream", _object(is_appended=_FLAG), (KEY_HEADER,), append),
@@ -363,15 +365,21 @@ def _streams() -> dict[str, Schema]:
 
 
 def _tables() -> dict[str, Schema]:
-    queries = ("where", "order", "limit", "count", "read")
+    queries = ("where", "order", "limit", "offset", "count", "read")
     page = _optional(rows=_list({"type": "object"}), next_page_token=_TEXT, count=_INTEGER)
-    select = _operation("The rows of a table that meet conditions, in pages", page, (*queries, "page_token"))
+    select = _operation("The rows of a table that meet conditions, in pages", page, (*queries, "page_token", "key"))
+    select["parameters"][-2]["schema"] = {**_TEXT, "description": "read this row, or `{}`, instead; may be repeated"}
     summary = "Server-sent events, each the whole result of a query, with its version as its id"
     follow = _operation(summary, {}, queries)
     follow["responses"]["200"]["content"] = {"text/event-stream": {"schema": _TEXT}}
     for operation in (select, follow):
         operation["parameters"][queries.index("limit")]["schema"] = {**_INTEGER, "minimum": 0}
-    return {"tables/{system}/{name}": {"get": select}, "tables/{system}/{name}/follow": {"get": follow}}
+    tables = _object(tables=_list(_object(name=_TEXT, rows=_INTEGER, key_field=_TEXT)))
+    return {
+        "tables/{system}": _get("The tables that have rows, with their sizes", tables),
+        "tables/{system}/{name}": {"get": select},
+        "tables/{system}/{name}/follow": {"get": follow},
+    }
 
 
 def _actions(actor: ActorInfo, schemas: dict[str, Schema]) -> dict[str, Schema]:

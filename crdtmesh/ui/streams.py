@@ -1,4 +1,4 @@
-"""The routes of streams in the JSON API, below `/mesh/v1/streams/{system}/{name}`."""
+"""The routes of streams in the JSON API, below `/mesh/v1/streams/{system}`."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from typing import Any, Final
 from crdtmesh.edge.http_api.keepalives import HEARTBEAT, Silence, with_silences
 from crdtmesh.edge.http_api.request import Reply
 from crdtmesh.edge.http_api.routes import Unusable
+from crdtmesh.sdk.entries.sizes import streams_of
 from crdtmesh.sdk.errors import CallError
 from crdtmesh.sdk.handles.stream_json import batch_json, record_from, record_json, time_from
 from crdtmesh.sdk.handles.streams import RecordBatch, Stream, read_page
@@ -38,6 +39,7 @@ class StreamRoutes:
         self._source_of = source_of
         self._reply = reply
         self.served: Mapping[str, Mapping[str, tuple[str, Callable[..., Awaitable[Reply]]]]] = {
+            "streams/{system}": {"GET": ("crdtmesh.v1.Streams/List", self._list)},
             PATH: {
                 "GET": ("crdtmesh.v1.Streams/Read", self._read),
                 "POST": ("crdtmesh.v1.Streams/Append", self._append),
@@ -52,6 +54,9 @@ class StreamRoutes:
             return Stream(source.unary, source.follower, None, names, **options)
         except TypeError as error:  # its message names the field
             raise Unusable(400, str(error)) from None
+
+    async def _list(self, system: str, request: Inputs) -> Reply:
+        return self._reply({"streams": await streams_of(self._source_of(request).unary, system)})
 
     async def _append(self, system: str, name: str, request: Inputs) -> Reply:
         fields = request.body

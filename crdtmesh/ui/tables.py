@@ -1,4 +1,4 @@
-"""The routes of tables in the JSON API, below `/mesh/v1/tables/{system}/{name}`. Rows are written through `state`."""
+"""The routes of tables in the JSON API, below `/mesh/v1/tables/{system}`. Rows are written through `state`."""
 
 import contextlib
 import json
@@ -11,6 +11,7 @@ from crdtmesh.edge.http_api.keepalives import HEARTBEAT
 from crdtmesh.edge.http_api.request import Reply
 from crdtmesh.edge.http_api.routes import Unusable
 from crdtmesh.sdk.entries.selections import Selection, select_request
+from crdtmesh.sdk.entries.sizes import tables_of
 from crdtmesh.ui.feed import Source
 from crdtmesh.ui.inputs import Inputs
 from crdtmesh.ui.streams import EVENT_FIELDS, events
@@ -32,6 +33,7 @@ class TableRoutes:
     def __init__(self, source_of: Callable[[Inputs], Source]) -> None:
         self._source_of = source_of
         self.served: Mapping[str, Mapping[str, tuple[str, Callable[..., Awaitable[Reply]]]]] = {
+            "tables/{system}": {"GET": ("crdtmesh.v1.State/Tables", self._list)},
             PATH: {"GET": ("crdtmesh.v1.State/Select", self._select)},
             f"{PATH}/follow": {"GET": ("crdtmesh.v1.State/AwaitSelect", self._follow)},
         }
@@ -44,7 +46,12 @@ class TableRoutes:
         limit = whole_number(query, "limit") if "limit" in query else None
         message = select_request(names, conditions, request.repeated("order"), limit)
         message.only_count, message.page_token = "count" in query, query.get("page_token", "")
+        message.offset, message.keys[:] = whole_number(query, "offset"), request.repeated("key")
         return Selection(self._source_of(request).unary, message, read=query.get("read"))
+
+    async def _list(self, system: str, request: Inputs) -> Reply:
+        tables = await tables_of(self._source_of(request).unary, system)
+        return Reply(200, _JSON, json.dumps({"tables": tables}).encode())
 
     async def _select(self, system: str, name: str, request: Inputs) -> Reply:
         page = await self._selection((system, name), request).page()

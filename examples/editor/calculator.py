@@ -62,7 +62,7 @@ def evaluate(expression: str) -> str:
 def answer(text: Text) -> int | None:
     """Inserts the result of the first unanswered expression. Returns the position after it, or None if there is none.
 
-    pycrdt uses UTF-8 byte offsets for edits, but UTF-16 code units for cursors.
+    pycrdt counts UTF-8 bytes. A cursor's offset within one insertion is an exception, but a result ends its insertion.
     """
     written = str(text)
     for question in QUESTION.finditer(written):
@@ -71,7 +71,7 @@ def answer(text: Text) -> int | None:
         except ValueError:
             continue
         text.insert(len(written[: question.end()].encode()), told)
-        return len((written[: question.end()] + told).encode("utf-16-le")) // 2
+        return len((written[: question.end()] + told).encode())
     return None
 
 

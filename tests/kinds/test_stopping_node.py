@@ -16,7 +16,7 @@ from tests.kinds.writes import PERIOD_S, RUNS, SHOP, WRITES
 
 SERVICES = {"application": ("State.", "Streams.", "Actors.", "ActorHost."), "operator": ("Cluster.",)}
 WITHOUT_DURABLE_EFFECT = {
-    *("State.Select", "State.AwaitSelect"),
+    *("State.Select", "State.AwaitSelect", "State.Tables", "Streams.List"),
     *("State.Get", "State.List", "State.Watch", "State.FlushWatch", "Streams.Read", "Streams.Follow"),
     *("Actors.Subscribe", "Actors.Probe", "Actors.List", "Actors.History", "Actors.Calls", "Actors.KeptCalls"),
     *("Actors.FindWork", "Actors.CheckRelease"),

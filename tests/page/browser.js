@@ -20,6 +20,7 @@ handler = logging.StreamHandler()
 handler.setFormatter(logging.Formatter("%(name)s %(levelname)s %(message)s"))
 logging.getLogger("crdtmesh").addHandler(handler)
 runpy.run_module(sys.argv.pop(1), run_name="__main__", alter_sys=True)`;
+const stops = new Map(); // the function that ends each program, by its address
 const folders = new Map(); // the temporary folder of each program, by its address
 
 /** Runs `crdtmesh` until the test ends; gives the address that it prints. */
@@ -34,19 +35,23 @@ export async function startModule(test, ...command) {
     appendFileSync(join(folder, "program.log"), text);
   });
   const ended = once(program, "exit");
+  const end = () => (program.kill("SIGTERM"), ended);
   test.after(async () => {
-    program.kill("SIGTERM");
-    await ended;
+    await end();
     await rm(folder, { recursive: true });
   });
   for await (const line of createInterface({ input: program.stdout })) {
     const address = line.match(/http:\S+/)?.[0];
     if (!address) continue;
     folders.set(address, folder);
+    stops.set(address, end);
     return address;
   }
   throw new Error(`${command.join(" ")} ended without an address`);
 }
+
+/** Ends the program at this address before its test ends. */
+export const stop = (address) => stops.get(address)();
 
 /** Fails if the cluster of the program at this address warns. `caused` has patterns of the warnings that are expected. */
 export const assertNoWarnings = (address, ...caused) =>

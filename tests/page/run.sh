@@ -10,4 +10,4 @@ for tool in node npm chromium; do
 done
 # The lock file names versions and hashes, not the registry that this machine uses.
 [ node_modules/.package-lock.json -nt package-lock.json ] || npm ci --no-audit --no-fund --loglevel=error
-exec node --test page.test.js trial.test.js remote.test.js keys.test.js mesh.test.js contract.test.js calls.test.js work.test.js docs.test.js shop.test.js
+exec node --test page.test.js trial.test.js remote.test.js keys.test.js tables.test.js mesh.test.js contract.test.js calls.test.js work.test.js docs.test.js shop.test.js

@@ -29,7 +29,7 @@ async function typeAtBothEnds(page, node, first, last) {
 test("a number is shown with all of its digits", async (t) => {
   await set("place", "north", { lat: 52.520008, drift: 0.0004, visits: 1234567.891234 });
   const page = await open(t, browser, `${address}#state?system=trial&key=place`);
-  for (const text of ["52.520008", "0.0004", "1,234,567.891234"]) await page.locator(".whole").getByText(text, { exact: true }).waitFor();
+  for (const text of ["52.520008", "0.0004", "1234567.891234"]) await page.locator(".whole").getByText(text, { exact: true }).waitFor();
 });
 
 test("edits at both ends of the note, at a paused node and at another, do not double it", async (t) => {
@@ -110,7 +110,7 @@ test("the browser asks before it drops what was typed at a killed node, whose re
   await (await asked).dismiss();
 
   await page.getByRole("link", { name: "Warnings" }).click();
-  await page.locator("code").getByText("crdtmesh members remove south", { exact: true }).first().waitFor();
+  await page.locator("code").getByText(/^crdtmesh members remove south --endpoint 127\.0\.0\.1:\d+$/).first().waitFor();
   await post("trial/start", { node: "south" });
   await page.goto(`${address}#state?system=trial&key=sign`);
   await page.getByText("all equal").waitFor();

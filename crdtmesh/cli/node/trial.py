@@ -56,5 +56,7 @@ async def _run(folder: Path, size: int, port: int, *, is_opened: bool) -> None:
     supervisor = Supervisor(folder, size, random.Random())  # noqa: S311 - only chooses the calls of the load
     async with supervisor.running(port) as address:
         click.echo(f"the mesh's page: {address}   (Ctrl-C ends it)")
+        for name, node in supervisor.cluster.nodes.items():
+            click.echo(f"  {name:<5}  crdtmesh status --endpoint {node.grpc}")
         open_page(address, is_wanted=is_opened)
         await stopped.wait()

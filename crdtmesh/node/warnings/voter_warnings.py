@@ -52,7 +52,8 @@ def voter_warnings(node: str, present: Collection[gossip.Member], voters: Collec
     if unable.absent:
         lacking = f", and {_names(unable.behind)} can't count toward quorum until more voters are back"
         share = unable.consequence(unable.absent) + (lacking if unable.behind else "")
-        name = shlex.quote(*unable.absent) if len(unable.absent) == 1 else "NAME"
+        first, *others = unable.absent
+        name = shlex.quote(first) + (", or the same with another of these names" if others else "")
         found.append(Condition.VOTERS_AWAY.says(names=_names(unable.absent), share=share, name=name))
     elif unable.behind and unable.spare < 0 and node not in unable.behind:
         share = unable.consequence(unable.behind)

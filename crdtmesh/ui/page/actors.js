@@ -37,7 +37,7 @@ function Call({ actor }) {
       <button class="main">Call ${action}</button>
     </form>
     ${known?.summary && html`<p class="quiet small">${known.summary}</p>`}
-    ${told && html`<div role="status" class=${told.error ? "answer bad" : "answer"}>${told.error ?? (told.isAwaited ? html`<span class="quiet">calling…</span>` : html`<${Value} value=${payload(told.answer)} />`)}</div>`}`;
+    ${told && html`<div role="status" class=${told.error ? "answer bad" : "answer"}>${told.error ?? (told.isAwaited ? html`<span class="quiet">calling…</span>` : told.answer === null ? "Done. The action has no result." : html`<${Value} value=${payload(told.answer)} />`)}</div>`}`;
 }
 
 const LOOK_MS = 2000;
@@ -137,7 +137,7 @@ export function Actors() {
   return html`<div class="state actors">
     <section class="card keys" aria-label="Actors">
       <input type="search" placeholder="Find an actor" aria-label="Find an actor" value=${wanted} onInput=${(event) => search(event.target.value)} />
-      <${Rows} rows=${rows} label=${`${found.length} actors`} />
+      <${Rows} rows=${rows} label=${`${found.length} actors`} empty="No actor matches." />
     </section>
     ${chosen ? html`<${Actor} actor=${chosen} rates=${ratesOf(chosen)} />`
       : html`<section class="card entry" aria-label=${name}><h2>${name}</h2><p class="quiet">No node offers this actor.</p></section>`}</div>`;

@@ -4,7 +4,7 @@ import { useEffect, useRef, useState } from "./vendor/preact.js";
 
 // What goes on changing is asked for after ever longer pauses: an answer takes the node ten milliseconds.
 const PAUSE_MS = 1000;
-const PAUSE_MS_MAX = 8000;
+const PAUSE_MS_MAX = 2000;
 
 /**
  * The answer to a question, asked again when one of the signs is another object than before; null until it is there.

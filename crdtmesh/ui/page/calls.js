@@ -6,13 +6,15 @@ import { NodeMenu, nodeNames, NoSpeaker, speaker } from "./graph.js";
 import { usePolling } from "./polling.js";
 import { route, select, useDefault } from "./route.js";
 import { Pager, Rows } from "./rows.js";
-import { ask, store } from "./store.js";
+import { ask, commandAt, store } from "./store.js";
 import { Box, counted, payload, short, Value } from "./value.js";
 import { Counts, openJobs } from "./work.js";
 
 const enc = encodeURIComponent;
 // Ids in one request to retry: few enough for the request's timeout, and for progress to show.
 const RETRY_BATCH = 100;
+// A list of up to this many calls is cheap enough to load whenever the counts change.
+const SHORT_LIST = 100;
 
 const DEAD = "given up"; // the phase of a dead letter in the API
 const PHASES = { "": "All", waiting: "Waiting or delayed", running: "Running", [DEAD]: "Dead letters" };
@@ -25,7 +27,8 @@ const nameOf = (call) => `${call.system}/${call.parent && `${call.parent}/`}${ca
 const titleOf = (call) => (call.argument === null ? nameOf(call) : `${nameOf(call)} ${short(payload(call.argument))}`.slice(0, 100));
 const when = (ms) => new Date(ms).toLocaleString();
 const isDead = (call) => call.phase === DEAD;
-const phaseOf = (call) => (isDead(call) ? "dead letter" : call.phase);
+// The API lists a call that is not due yet as waiting, but counts it as delayed.
+const phaseOf = (call) => (isDead(call) ? "dead letter" : call.phase === "waiting" && call.at_ms > Date.now() ? "delayed" : call.phase);
 const hasProgress = (call) => call.fraction > 0 || call.text !== "";
 const progressOf = (call) => `${Math.round(call.fraction * 100)}\u00a0% ${call.text}`;
 const matches = (call, text) => [titleOf(call), call.kind, phaseOf(call), call.by, call.reason, call.id].join(" ").toLowerCase().includes(text.toLowerCase());
@@ -173,7 +176,7 @@ function Call({ call, isGone, mayChange, node, poll }) {
     <${Box} class="whole"><dl class="map">${facts.map(([name, value]) => html`<dt key=${name}>${name}</dt><dd><${Value} value=${value} /></dd>`)}</dl></${Box}>
     ${job?.traceback && html`<pre class="traceback" tabindex="0" role="region" aria-label="Traceback">${job.traceback}</pre>`}
     ${isGone ? html`<p class="quiet small">It has finished, was dropped, or no longer matches the filters.</p>` : mayChange && html`<${Changes} call=${call} node=${node} poll=${poll} />`}
-    ${call.kind === "job" && html`<p class="quiet small">To get its result: <code>crdtmesh job ${quoted(call.id)}</code></p>`}
+    ${call.kind === "job" && html`<p class="quiet small">To get its result: <code>${commandAt(node, `crdtmesh job ${quoted(call.id)}`)}</code></p>`}
   </section>`;
 }
 
@@ -198,7 +201,8 @@ export function Calls() {
   const hasJobs = (name) => store.nodes[name]?.is_reached && openJobs(store.nodes[name].status) > 0;
   const node = names.includes(chosen) ? chosen : names.find(hasJobs) ?? speaker();
   if (!speaker()) return html`<${NoSpeaker} />`;
-  return html`${store.isTrial && html`<${TrialNodes} node=${node} />`}<${Work} node=${node} />`;
+  return html`${store.isTrial && html`<${TrialNodes} node=${node} />`}
+    ${store.nodes[node]?.is_reached === false ? html`<p class="wait">${node} does not answer, so its work is not known.</p>` : html`<${Work} node=${node} />`}`;
 }
 
 function Work({ node }) {
@@ -207,6 +211,8 @@ function Work({ node }) {
   const [text, search] = useState("");
   const page = usePage(node, filters, text);
   const { response, poll, isCurrent } = page;
+  const counts = JSON.stringify(store.nodes[node]?.status?.work?.map((row) => [row.waiting, row.delayed, row.running, row.dead]));
+  useEffect(() => void (response?.calls?.length <= SHORT_LIST && !text && poll()), [counts]);
   const own = store.isTrial ? { node } : {}; // another node may not know the selected call
   const last = useRef(); // the chosen call stays on the page when it leaves the list
   const filter = (wanted) => select("calls", { ...own, ...wanted });
@@ -234,7 +240,7 @@ function Work({ node }) {
         ${response?.problem && html`<p class="bad small" role="alert">${response.problem}</p>`}
         ${response?.incomplete_nodes && html`<p class="quiet small">Timers of ${response.incomplete_nodes.join(", ")} may be missing.</p>`}
         ${(page.back || next) && html`<${Pager} page=${page} />`}
-        <${Rows} key=${response?.path + text} rows=${rows} isStacked label=${`${found.length} calls`} empty=${page.isLoaded ? "Nothing matches." : "Loading…"} />
+        <${Rows} key=${response?.path + text} rows=${rows} isStacked label=${`${found.length} calls`} empty=${page.isLoaded ? "Nothing matches." : response?.problem ? "" : "Loading…"} />
       </section>
       ${chosen && html`<${Call} key=${chosen.id} call=${chosen} isGone=${!listed} mayChange=${mayChange} node=${node} poll=${() => (countChange(changes + 1), poll())} />`}
       ${isMissing && html`<section class="card entry" aria-label="Not listed"><h2>Not listed</h2><p class="quiet">This call has finished, was dropped, or does not match the filters.</p></section>`}

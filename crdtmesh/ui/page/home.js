@@ -3,7 +3,7 @@
 import { html } from "./vendor/preact.js";
 import { conditionOf, Graph, hueOf, nodeNames } from "./graph.js";
 import { ago, Members, Tolerance } from "./members.js";
-import { store } from "./store.js";
+import { commandAt, store } from "./store.js";
 
 /** What stands in the way, each with the command that helps as code. */
 export function warnings() {
@@ -27,12 +27,14 @@ export function areMade() {
 /** A command in a warning, with what follows it as long as that is no prose. */
 const COMMAND = /(crdtmesh (?:(?:members|certs|keys|tokens) |calls (?=retry|drop))?[a-z]+(?: NAME| ID|(?<=members remove) [^\s,;]+|(?: [^\s-]\S*)? --[a-z-]+)*)/;
 
+const CALLS_NODE = /^crdtmesh (members|status|calls|leave|reclaim|sync|state|stream|table|actors|job)\b/;
+
 export function Warnings() {
   const found = warnings();
   if (!found.length) return html`<p class="wait well"><b>All is well</b>No reachable node has a warning.</p>`;
   return html`${areMade() && html`<p class="about">These warnings come from the partitions and stops that you made here, and end when you undo them.</p>`}
     <ul class="warnings">${found.map(({ node, text }) => html`<li class=${`card ${hueOf(node)}`}>
-    <h2>${node}</h2><p>${text.split(COMMAND).map((part, at) => (at % 2 ? html`<code>${part}</code>` : part))}</p>
+    <h2>${node}</h2><p>${text.split(COMMAND).map((part, at) => (at % 2 ? html`<code>${CALLS_NODE.test(part) ? commandAt(node, part) : part}</code>` : part))}</p>
     ${text.includes("crdtmesh calls") && html`<p class="small"><a href="#calls">Show the work</a></p>`}</li>`)}</ul>`;
 }
 

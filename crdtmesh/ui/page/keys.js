@@ -3,8 +3,8 @@
 import { html, useEffect, useState } from "./vendor/preact.js";
 import { usePolling } from "./polling.js";
 import { Pager, Rows } from "./rows.js";
-import { ask, nameOf, readableKey } from "./store.js";
-import { readable, short } from "./value.js";
+import { ask, nameOf, readableKey, splitKey } from "./store.js";
+import { cut, readable, short } from "./value.js";
 
 const PAGE_SIZE = 200;
 const FIRST_PAGE = { range: 0, after: "" };
@@ -12,8 +12,28 @@ const FIRST_PAGE = { range: 0, after: "" };
 /** The stored prefixes that a typed one may mean, in their order. `order/7` is an instance of `order`, or a plain key. */
 const rangesOf = (prefix) => [...new Set([prefix.replace("/", "\x1f"), prefix])];
 
+/** The table of an entry that is a row; otherwise empty. */
+export const tableOf = (entry) => (entry.type === "Row" ? splitKey(entry.key).parent : "");
+
+/** The node's page token for the first key after a table's rows. A space follows the unit separator. */
+const tokenAfter = (table) => btoa(String.fromCharCode(...new TextEncoder().encode(`${table} \0`))).replaceAll("+", "-").replaceAll("/", "_");
+
+/** Loads a page without the rows of tables, which have their own view and could fill thousands of pages. */
+async function loadWithoutRows({ node, system, start: { after } }) {
+  const entries = [];
+  do {
+    const page = await ask(`state/${encodeURIComponent(system)}?${new URLSearchParams({ node, after, limit: PAGE_SIZE })}`);
+    entries.push(...page.entries.filter((entry) => !tableOf(entry)));
+    const table = page.next && page.entries.length > 0 && tableOf(page.entries.at(-1));
+    after = table ? tokenAfter(table) : page.next;
+    if (!table) break;
+  } while (entries.length < PAGE_SIZE);
+  return { entries, next: after && { range: 0, after } };
+}
+
 /** Loads the page that begins at `start`. Returns its entries, and the start of the next page if there is one. */
 async function loadPage({ node, system, prefix, start }) {
+  if (!prefix) return loadWithoutRows({ node, system, start });
   const ranges = rangesOf(prefix);
   const entries = [];
   for (let range = start.range; range < ranges.length; range++) {
@@ -70,7 +90,7 @@ function rowsOf(entries, isOpen) {
 }
 
 /** A page as a tree. `chosen` is the selected entry, whose value is newer than the page's. */
-export function Keys({ page, chosen, choose }) {
+export function Keys({ page, chosen, choose, hasCollections }) {
   const [toggled, setToggled] = useState(new Map());
   const open = (paths, isOpen) => setToggled((before) => new Map([...before, ...paths.map((path) => [path, isOpen])]));
   useEffect(() => open(foldersOf(chosen?.key ?? ""), true), [chosen?.key]);
@@ -81,9 +101,9 @@ export function Keys({ page, chosen, choose }) {
     if (path) return { key: path, name, depth, isOpen: isOpen(path), choose: () => open([path], !isOpen(path)) };
     const isChosen = nameOf(entry) === chosen?.name;
     const { value } = isChosen && !chosen.isGone ? chosen : entry;
-    return { key: nameOf(entry), name, depth, isChosen, choose: () => choose(entry), value: () => short(readable(entry.type, value)).slice(0, 80) };
+    return { key: nameOf(entry), name, depth, isChosen, choose: () => choose(entry), value: () => cut(short(readable(entry.type, value)), 80) };
   });
-  const empty = page.prefix ? "No key starts with this. An instance's key is template/name." : "Nothing here yet.";
+  const empty = page.prefix ? "No key starts with this. An instance's key is template/name." : hasCollections ? "No other entries." : "Nothing here yet.";
   return html`<input type="search" placeholder="Start of a key" aria-label="Find a key" value=${page.prefix} onInput=${(event) => page.search(event.target.value)} />
     ${page.problem && html`<p class="bad small" role="alert">${page.problem}</p>`}
     ${hasPages && html`<${Pager} page=${page} />`}

@@ -3,7 +3,7 @@
 import { editsBetween, merged, placeAfter } from "./edits.js";
 import { html, useLayoutEffect, useRef } from "./vendor/preact.js";
 import { guardUnsent } from "./route.js";
-import { ask } from "./store.js";
+import { ask, newOperationId } from "./store.js";
 
 const RETRY_MS = 500;
 // The stream may still bring what the node had before our last edit; so long we wait for that edit to show there.
@@ -39,8 +39,6 @@ class Writer {
   /** Takes what the node has by now. */
   take(text) {
     clearTimeout(this.timer);
-    if (text === this.doubted) this.base = text;
-    this.doubted = undefined;
     if (text === this.awaited) this.awaited = null;
     else if (this.isSending) return;
     else if (this.awaited !== null) {
@@ -60,22 +58,37 @@ class Writer {
     this.send();
   }
 
+  /** Applies an edit once, and returns the note. Throws only if it was not applied. */
+  async edit(before, after) {
+    const headers = { "Idempotency-Key": newOperationId() };
+    for (let isRetry = false; ; isRetry = true) {
+      try {
+        const { answer } = await ask(`actors/trial/note/edit?node=${this.node}`, { before, after }, "POST", headers);
+        // A retry may get the first attempt's result, which is outdated, or none.
+        return isRetry ? (await ask(`state/trial/note?type=Text&node=${this.node}`)).value : answer;
+      } catch (error) {
+        if (!isRetry && error.outcome === "not_applied") throw error;
+        this.box.classList.add("unsent");
+        await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
+      }
+    }
+  }
+
   async send() {
     if (!this.isRunning || this.isSending || this.box.value === this.base) return;
     this.isSending = true;
     const before = this.base;
     const after = this.box.value;
     try {
-      const { answer } = await ask(`actors/trial/note/edit?node=${this.node}`, { before, after });
+      const answer = await this.edit(before, after);
       this.show(merged(after, this.box.value, answer));
       this.base = this.awaited = answer;
       this.isSending = false;
       this.box.classList.remove("unsent");
       this.send();
-    } catch (error) {
-      // The node was stopped over it. What was typed stays in the box, and goes out when it is back, unless it has it.
+    } catch {
+      // What was typed stays in the box, and goes out when the node is back.
       this.isSending = false;
-      if (error.outcome === "unknown") this.doubted = after;
       this.box.classList.add("unsent");
       setTimeout(() => this.send(), RETRY_MS);
     }

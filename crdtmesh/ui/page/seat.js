@@ -1,7 +1,7 @@
 // The trial's single seat, as one node offers it. Unlike the note, it changes only when a majority confirms.
 
 import { html } from "./vendor/preact.js";
-import { ask, changed, faults, store } from "./store.js";
+import { ask, changed, faults, newOperationId, store } from "./store.js";
 
 const RETRY_MS = 1000;
 
@@ -16,8 +16,7 @@ function show(node, request) {
 const pause = () => new Promise((resolve) => setTimeout(resolve, RETRY_MS));
 
 async function send(node, action) {
-  // `crypto.randomUUID` needs a secure origin.
-  const id = crypto.getRandomValues(new Uint32Array(2)).join("-");
+  const id = newOperationId();
   let isUnknown = false;
   show(node, { isPending: true, text: "Asking a majority…" });
   for (;;) {
@@ -26,7 +25,7 @@ async function send(node, action) {
       return show(node, { text: isUnknown ? "The retry has confirmed it." : "" });
     } catch (error) {
       // A later attempt that was not applied says nothing about an earlier one. Only the actor's own answer does.
-      if (error.code === "handler_error") return show(node, { text: `Refused: ${error.message}.` });
+      if (error.code === "handler_error") return show(node, { isRefused: true, text: `Refused: ${error.message}.` });
       isUnknown ||= error.outcome !== "not_applied";
       if (!isUnknown) return show(node, { text: error.message.includes("no majority") ? "Not applied: no majority." : `Not applied: ${error.message}` });
       show(node, { isPending: true, isUnknown, text: "Outcome unknown. Retrying with the same id, which settles it once the node has a majority again…" });
@@ -41,6 +40,9 @@ function lacksMajority(node) {
 }
 
 export function Seat({ node, holder, isUp }) {
+  const last = requests.get(node);
+  // A refusal is about one booking, which may reach this node after it.
+  if (last?.isRefused && (last.holder ??= holder) !== holder) requests.delete(node);
   const request = requests.get(node);
   const { isPending = false, isUnknown, text } = request?.isPending || request?.faults === faults() ? request : {};
   const [action, label] = holder === node ? ["free", "Free"] : ["book", "Book"];

@@ -162,6 +162,12 @@ export function operationsOf(type) {
   return store.types[type] ?? null;
 }
 
+/** A command for a node. In a trial it names the endpoint, because the default one may be the user's own node. */
+export const commandAt = (node, command) => (store.trial ? `${command} --endpoint ${store.trial.endpoints[node]}` : command);
+
+// `crypto.randomUUID` needs a secure origin.
+export const newOperationId = () => crypto.getRandomValues(new Uint32Array(2)).join("-");
+
 /** Changes whenever a fault of the trial cluster begins or ends. A refusal from before then no longer holds. */
 export const faults = () => stringify([store.trial.cuts, store.trial.nodes]);
 

@@ -30,7 +30,7 @@ export function Card({ name, children }) {
   const act = (what, label, title, isOff = false) => html`<button onClick=${() => isOff || press(what, { node: name })} aria-disabled=${isOff}
     title=${title} aria-label=${`${label} ${name}`}>${label}</button>`;
   return html`<section class=${`card node-card ${hueOf(name)} ${condition}`} aria-label=${name}>
-    <header><h2>${name}</h2>${lag > 0 && html`<span class="quiet small">${lag.toLocaleString("en")} changes to catch up</span>`}${isStale
+    <header><h2>${name} <code class="endpoint" title="Its endpoint, for --endpoint and the SDKs">${store.trial.endpoints[name]}</code></h2>${lag > 0 && html`<span class="quiet small">${lag.toLocaleString("en")} changes to catch up</span>`}${isStale
       ? html`<span class="pill paused" title=${`Its standing is ${standing}`}>not current</span>`
       : html`<span class=${`pill ${condition === "down" ? "made" : condition}`}>${WORDS[condition] ?? condition}</span>`}
       ${isCut && html`<span class="pill made">partitioned</span>`}</header>

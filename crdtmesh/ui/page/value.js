@@ -1,7 +1,7 @@
 // Values of state as people read them. What users wrote is always a text node.
 
 import { html, useLayoutEffect, useRef } from "./vendor/preact.js";
-import { parse, stringify } from "./json.js";
+import { isNumber, parse, stringify } from "./json.js";
 
 /** The data type in which opaque states are stored. */
 export const OPAQUE = "LWWRegister";
@@ -10,12 +10,13 @@ const isPlain = (value) => value === null || typeof value !== "object";
 
 export const counted = (number) => number.toLocaleString("en");
 
-/** A stored number with all of its digits. `toLocaleString` would round it. */
-const exact = (number) => String(number).replace(/^-?\d{4,}/, (whole) => BigInt(whole).toLocaleString("en"));
+/** Shortens a text, and shows that it has. */
+export const cut = (text, length) => (text.length > length ? `${text.slice(0, length).toWellFormed()}…` : text);
 
 /** A value on one line. */
 export function short(value) {
   if (typeof value === "string") return value;
+  if (isNumber(value)) return value.rawJSON ?? String(value);
   if (Array.isArray(value)) return value.map(short).join(", ") || "empty";
   if (value && typeof value === "object") return Object.entries(value).map(([key, each]) => `${key}: ${short(each)}`).join(", ") || "empty";
   return value === null || value === undefined ? "–" : String(value);
@@ -26,7 +27,7 @@ export function short(value) {
  * marked by the class `mark`.
  */
 export function Value({ value, depth = 0, other, mark }) {
-  if (typeof value === "number" || typeof value === "bigint") return html`<span class="number">${exact(value)}</span>`;
+  if (isNumber(value)) return html`<span class="number">${short(value)}</span>`; // ungrouped, because it may be a year or a postal code
   if (typeof value === "string") return html`<span class=${value ? "text" : "quiet"}>${value || "empty text"}</span>`;
   if (isPlain(value)) return html`<span class="quiet">${short(value)}</span>`;
   if (Array.isArray(value)) {

@@ -57,6 +57,7 @@ METHODS = {
     **because("`twins` draws it", "Streams.Append, Streams.Follow, Streams.Read, Streams.Trim"),
     **because("a local read", "Actors.List, Actors.Calls, Actors.KeptCalls, Actors.FindWork, Actors.Probe"),
     **because("a local read", "Cluster.Members, Cluster.Status, Cluster.Explain, Cluster.Changes"),
+    **because("a local read", "State.Tables, Streams.List"),
     **because("it catches up with every member", "Cluster.Sync"),
     **because("it shows what arrives, and stores nothing", "Actors.Subscribe, State.Watch"),
     **because("it carries other methods", "Multiplex.Unary, Shortcuts.Open"),

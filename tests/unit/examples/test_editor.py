@@ -8,9 +8,9 @@ import pytest
 
 pytest.importorskip("pycrdt")
 
-from pycrdt import Doc, Text
+from pycrdt import Awareness, Doc, Text
 
-from examples.editor.calculator import answer, evaluate
+from examples.editor.calculator import answer, evaluate, show
 
 
 @pytest.mark.parametrize(
@@ -30,9 +30,21 @@ def test_finished_lines_are_answered_once_after_the_question() -> None:
     doc: Doc[Any] = Doc({"body": Text("für Zoë\n=12*7\n=import os\n=1+1")})
     text: Text = doc["body"]
 
-    assert len("für Zoë\n=12*7 → 84") == answer(text)
+    assert len("für Zoë\n=12*7 → 84".encode()) == answer(text)
     assert answer(text) is None
     text += "\n"
     assert answer(text) is not None
 
     assert "für Zoë\n=12*7 → 84\n=import os\n=1+1 → 2\n" == str(text)
+
+
+def test_cursor_follows_the_result_after_an_emoji() -> None:
+    author: Doc[Any] = Doc({"body": Text("😀😀\n=1+1\nnext line")})
+    doc: Doc[Any] = Doc({"body": Text()})
+    doc.apply_update(author.get_update())
+    awareness = Awareness(doc)
+
+    show(awareness, doc["body"], answer(doc["body"]))
+
+    line_end = {"client": author.client_id, "clock": len("😀😀\n=1+1".encode("utf-16-le")) // 2}
+    assert line_end == awareness.get_local_state()["cursor"]["head"]["item"]

@@ -8,6 +8,7 @@ from crdtmesh.crdts.maps.row_reader import RowReader
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.expiry.expiry import Expiry
 from crdtmesh.replication.state.shards.entry_table import EntryTable
+from crdtmesh.replication.state.shards.shard import Shard
 from crdtmesh.replication.state.shards.systems import Systems
 
 STEP_ROWS: Final = 100
@@ -38,6 +39,10 @@ class TableRows:
             return {}
         return self._read(system, shard.entries, key.encode())
 
+    def shards(self, system: str) -> list[Shard]:
+        """Returns the shards that may have rows of a system."""
+        return list(self._systems.get(system) or ())
+
     def ends_step(self) -> bool:
         """Whether the caller should pause, because a step's worth of rows has been read since the last True."""
         if self._step_rows < STEP_ROWS and self._reader.read_bytes < STEP_BYTES:
@@ -48,7 +53,7 @@ class TableRows:
     def scan(self, system: str, prefix: str) -> Iterator[list[tuple[str, dict[str, Any]]]]:
         """Yields, step by step, each row below a prefix with the rest of its key. Rows may change between steps."""
         start = prefix.encode()
-        for shard in list(self._systems.get(system) or ()):
+        for shard in self.shards(system):
             keys = list(shard.entries.keys_of(ROW_TYPE))
             step: list[tuple[str, dict[str, Any]]] = []
             for number, key in enumerate(keys, 1):

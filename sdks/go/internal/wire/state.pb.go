@@ -136,7 +136,7 @@ func (x StateChange_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use StateChange_Kind.Descriptor instead.
 func (StateChange_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{27, 0}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{30, 0}
 }
 
 // All three fields identify an entry, because the same key may exist with two types.
@@ -577,7 +577,9 @@ type SelectRequest struct {
 	WithTokens bool `protobuf:"varint,14,opt,name=with_tokens,json=withTokens,proto3" json:"with_tokens,omitempty"`
 	// For Select, instead of conditions: up to 1,000 keys, whose rows a node that is catching up fetches first. The
 	// response has a row for each of the first keys that fit a page, and `{}` for an absent one.
-	Keys          []string `protobuf:"bytes,15,rep,name=keys,proto3" json:"keys,omitempty"`
+	Keys []string `protobuf:"bytes,15,rep,name=keys,proto3" json:"keys,omitempty"`
+	// Skip this many rows before the first page. An ordered or live result can thus be a later part of a large one.
+	Offset        uint32 `protobuf:"varint,16,opt,name=offset,proto3" json:"offset,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -715,6 +717,13 @@ func (x *SelectRequest) GetKeys() []string {
 		return x.Keys
 	}
 	return nil
+}
+
+func (x *SelectRequest) GetOffset() uint32 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
 }
 
 type RowCondition struct {
@@ -910,6 +919,156 @@ func (x *SelectResponse) GetTokens() []string {
 	return nil
 }
 
+type ListTablesRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	System        string                 `protobuf:"bytes,1,opt,name=system,proto3" json:"system,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListTablesRequest) Reset() {
+	*x = ListTablesRequest{}
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListTablesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListTablesRequest) ProtoMessage() {}
+
+func (x *ListTablesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListTablesRequest.ProtoReflect.Descriptor instead.
+func (*ListTablesRequest) Descriptor() ([]byte, []int) {
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *ListTablesRequest) GetSystem() string {
+	if x != nil {
+		return x.System
+	}
+	return ""
+}
+
+type ListTablesResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// In the order of their names.
+	Tables        []*TableInfo `protobuf:"bytes,1,rep,name=tables,proto3" json:"tables,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListTablesResponse) Reset() {
+	*x = ListTablesResponse{}
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListTablesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListTablesResponse) ProtoMessage() {}
+
+func (x *ListTablesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListTablesResponse.ProtoReflect.Descriptor instead.
+func (*ListTablesResponse) Descriptor() ([]byte, []int) {
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *ListTablesResponse) GetTables() []*TableInfo {
+	if x != nil {
+		return x.Tables
+	}
+	return nil
+}
+
+type TableInfo struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Rows  uint64                 `protobuf:"varint,2,opt,name=rows,proto3" json:"rows,omitempty"`
+	// The field that holds the key in a sample of the rows; empty if none does.
+	KeyField      string `protobuf:"bytes,3,opt,name=key_field,json=keyField,proto3" json:"key_field,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TableInfo) Reset() {
+	*x = TableInfo{}
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TableInfo) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TableInfo) ProtoMessage() {}
+
+func (x *TableInfo) ProtoReflect() protoreflect.Message {
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TableInfo.ProtoReflect.Descriptor instead.
+func (*TableInfo) Descriptor() ([]byte, []int) {
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *TableInfo) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *TableInfo) GetRows() uint64 {
+	if x != nil {
+		return x.Rows
+	}
+	return 0
+}
+
+func (x *TableInfo) GetKeyField() string {
+	if x != nil {
+		return x.KeyField
+	}
+	return ""
+}
+
 type StateEntry struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Key           *StateKey              `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
@@ -920,7 +1079,7 @@ type StateEntry struct {
 
 func (x *StateEntry) Reset() {
 	*x = StateEntry{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[9]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -932,7 +1091,7 @@ func (x *StateEntry) String() string {
 func (*StateEntry) ProtoMessage() {}
 
 func (x *StateEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[9]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -945,7 +1104,7 @@ func (x *StateEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateEntry.ProtoReflect.Descriptor instead.
 func (*StateEntry) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{9}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *StateEntry) GetKey() *StateKey {
@@ -972,7 +1131,7 @@ type EntryUpdate struct {
 
 func (x *EntryUpdate) Reset() {
 	*x = EntryUpdate{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[10]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -984,7 +1143,7 @@ func (x *EntryUpdate) String() string {
 func (*EntryUpdate) ProtoMessage() {}
 
 func (x *EntryUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[10]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -997,7 +1156,7 @@ func (x *EntryUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntryUpdate.ProtoReflect.Descriptor instead.
 func (*EntryUpdate) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{10}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *EntryUpdate) GetKey() *StateKey {
@@ -1043,7 +1202,7 @@ type UpdateStateRequest struct {
 
 func (x *UpdateStateRequest) Reset() {
 	*x = UpdateStateRequest{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[11]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1055,7 +1214,7 @@ func (x *UpdateStateRequest) String() string {
 func (*UpdateStateRequest) ProtoMessage() {}
 
 func (x *UpdateStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[11]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1068,7 +1227,7 @@ func (x *UpdateStateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateStateRequest.ProtoReflect.Descriptor instead.
 func (*UpdateStateRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{11}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *UpdateStateRequest) GetKey() *StateKey {
@@ -1150,7 +1309,7 @@ type UpdateStateResponse struct {
 
 func (x *UpdateStateResponse) Reset() {
 	*x = UpdateStateResponse{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[12]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1162,7 +1321,7 @@ func (x *UpdateStateResponse) String() string {
 func (*UpdateStateResponse) ProtoMessage() {}
 
 func (x *UpdateStateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[12]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1175,7 +1334,7 @@ func (x *UpdateStateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateStateResponse.ProtoReflect.Descriptor instead.
 func (*UpdateStateResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{12}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *UpdateStateResponse) GetChanged() bool {
@@ -1223,7 +1382,7 @@ type UpdateManyRequest struct {
 
 func (x *UpdateManyRequest) Reset() {
 	*x = UpdateManyRequest{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[13]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1235,7 +1394,7 @@ func (x *UpdateManyRequest) String() string {
 func (*UpdateManyRequest) ProtoMessage() {}
 
 func (x *UpdateManyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[13]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1248,7 +1407,7 @@ func (x *UpdateManyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateManyRequest.ProtoReflect.Descriptor instead.
 func (*UpdateManyRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{13}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *UpdateManyRequest) GetSystem() string {
@@ -1309,7 +1468,7 @@ type TableFormats struct {
 
 func (x *TableFormats) Reset() {
 	*x = TableFormats{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[14]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1321,7 +1480,7 @@ func (x *TableFormats) String() string {
 func (*TableFormats) ProtoMessage() {}
 
 func (x *TableFormats) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[14]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1334,7 +1493,7 @@ func (x *TableFormats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableFormats.ProtoReflect.Descriptor instead.
 func (*TableFormats) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{14}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *TableFormats) GetTable() string {
@@ -1370,7 +1529,7 @@ type KeyUpdate struct {
 
 func (x *KeyUpdate) Reset() {
 	*x = KeyUpdate{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[15]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1382,7 +1541,7 @@ func (x *KeyUpdate) String() string {
 func (*KeyUpdate) ProtoMessage() {}
 
 func (x *KeyUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[15]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1395,7 +1554,7 @@ func (x *KeyUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyUpdate.ProtoReflect.Descriptor instead.
 func (*KeyUpdate) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{15}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *KeyUpdate) GetKey() string {
@@ -1431,7 +1590,7 @@ type UpdateManyResponse struct {
 
 func (x *UpdateManyResponse) Reset() {
 	*x = UpdateManyResponse{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[16]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1443,7 +1602,7 @@ func (x *UpdateManyResponse) String() string {
 func (*UpdateManyResponse) ProtoMessage() {}
 
 func (x *UpdateManyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[16]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1456,7 +1615,7 @@ func (x *UpdateManyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateManyResponse.ProtoReflect.Descriptor instead.
 func (*UpdateManyResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{16}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *UpdateManyResponse) GetResults() []*UpdateResult {
@@ -1489,7 +1648,7 @@ type UpdateResult struct {
 
 func (x *UpdateResult) Reset() {
 	*x = UpdateResult{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[17]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1501,7 +1660,7 @@ func (x *UpdateResult) String() string {
 func (*UpdateResult) ProtoMessage() {}
 
 func (x *UpdateResult) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[17]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1514,7 +1673,7 @@ func (x *UpdateResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateResult.ProtoReflect.Descriptor instead.
 func (*UpdateResult) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{17}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *UpdateResult) GetChanged() bool {
@@ -1566,7 +1725,7 @@ type DeleteStateRequest struct {
 
 func (x *DeleteStateRequest) Reset() {
 	*x = DeleteStateRequest{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[18]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1578,7 +1737,7 @@ func (x *DeleteStateRequest) String() string {
 func (*DeleteStateRequest) ProtoMessage() {}
 
 func (x *DeleteStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[18]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1591,7 +1750,7 @@ func (x *DeleteStateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteStateRequest.ProtoReflect.Descriptor instead.
 func (*DeleteStateRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{18}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *DeleteStateRequest) GetKey() *StateKey {
@@ -1634,7 +1793,7 @@ type DeleteStateResponse struct {
 
 func (x *DeleteStateResponse) Reset() {
 	*x = DeleteStateResponse{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[19]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1646,7 +1805,7 @@ func (x *DeleteStateResponse) String() string {
 func (*DeleteStateResponse) ProtoMessage() {}
 
 func (x *DeleteStateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[19]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1659,7 +1818,7 @@ func (x *DeleteStateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteStateResponse.ProtoReflect.Descriptor instead.
 func (*DeleteStateResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{19}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *DeleteStateResponse) GetFound() bool {
@@ -1699,7 +1858,7 @@ type CompareAndSetRequest struct {
 
 func (x *CompareAndSetRequest) Reset() {
 	*x = CompareAndSetRequest{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[20]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1711,7 +1870,7 @@ func (x *CompareAndSetRequest) String() string {
 func (*CompareAndSetRequest) ProtoMessage() {}
 
 func (x *CompareAndSetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[20]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1724,7 +1883,7 @@ func (x *CompareAndSetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompareAndSetRequest.ProtoReflect.Descriptor instead.
 func (*CompareAndSetRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{20}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CompareAndSetRequest) GetKey() *StateKey {
@@ -1783,7 +1942,7 @@ type SwapRequest struct {
 
 func (x *SwapRequest) Reset() {
 	*x = SwapRequest{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[21]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1795,7 +1954,7 @@ func (x *SwapRequest) String() string {
 func (*SwapRequest) ProtoMessage() {}
 
 func (x *SwapRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[21]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1808,7 +1967,7 @@ func (x *SwapRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwapRequest.ProtoReflect.Descriptor instead.
 func (*SwapRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{21}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *SwapRequest) GetKey() *StateKey {
@@ -1864,7 +2023,7 @@ type SwapResponse struct {
 
 func (x *SwapResponse) Reset() {
 	*x = SwapResponse{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[22]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1876,7 +2035,7 @@ func (x *SwapResponse) String() string {
 func (*SwapResponse) ProtoMessage() {}
 
 func (x *SwapResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[22]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1889,7 +2048,7 @@ func (x *SwapResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwapResponse.ProtoReflect.Descriptor instead.
 func (*SwapResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{22}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *SwapResponse) GetApplied() bool {
@@ -1946,7 +2105,7 @@ type AwaitLockRequest struct {
 
 func (x *AwaitLockRequest) Reset() {
 	*x = AwaitLockRequest{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[23]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1958,7 +2117,7 @@ func (x *AwaitLockRequest) String() string {
 func (*AwaitLockRequest) ProtoMessage() {}
 
 func (x *AwaitLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[23]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1971,7 +2130,7 @@ func (x *AwaitLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitLockRequest.ProtoReflect.Descriptor instead.
 func (*AwaitLockRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{23}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *AwaitLockRequest) GetSystem() string {
@@ -2028,7 +2187,7 @@ type AwaitLockResponse struct {
 
 func (x *AwaitLockResponse) Reset() {
 	*x = AwaitLockResponse{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[24]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2040,7 +2199,7 @@ func (x *AwaitLockResponse) String() string {
 func (*AwaitLockResponse) ProtoMessage() {}
 
 func (x *AwaitLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[24]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2053,7 +2212,7 @@ func (x *AwaitLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitLockResponse.ProtoReflect.Descriptor instead.
 func (*AwaitLockResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{24}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *AwaitLockResponse) GetAttempt() *SwapResponse {
@@ -2096,7 +2255,7 @@ type WatchStateRequest struct {
 
 func (x *WatchStateRequest) Reset() {
 	*x = WatchStateRequest{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[25]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2108,7 +2267,7 @@ func (x *WatchStateRequest) String() string {
 func (*WatchStateRequest) ProtoMessage() {}
 
 func (x *WatchStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[25]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2121,7 +2280,7 @@ func (x *WatchStateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchStateRequest.ProtoReflect.Descriptor instead.
 func (*WatchStateRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{25}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *WatchStateRequest) GetSystem() string {
@@ -2224,7 +2383,7 @@ type WatchStateResponse struct {
 
 func (x *WatchStateResponse) Reset() {
 	*x = WatchStateResponse{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[26]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2236,7 +2395,7 @@ func (x *WatchStateResponse) String() string {
 func (*WatchStateResponse) ProtoMessage() {}
 
 func (x *WatchStateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[26]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2249,7 +2408,7 @@ func (x *WatchStateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchStateResponse.ProtoReflect.Descriptor instead.
 func (*WatchStateResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{26}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *WatchStateResponse) GetSnapshotBegins() SnapshotReason {
@@ -2309,7 +2468,7 @@ type StateChange struct {
 
 func (x *StateChange) Reset() {
 	*x = StateChange{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[27]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2321,7 +2480,7 @@ func (x *StateChange) String() string {
 func (*StateChange) ProtoMessage() {}
 
 func (x *StateChange) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[27]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2334,7 +2493,7 @@ func (x *StateChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateChange.ProtoReflect.Descriptor instead.
 func (*StateChange) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{27}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *StateChange) GetKind() StateChange_Kind {
@@ -2403,7 +2562,7 @@ type SetDifference struct {
 
 func (x *SetDifference) Reset() {
 	*x = SetDifference{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[28]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2415,7 +2574,7 @@ func (x *SetDifference) String() string {
 func (*SetDifference) ProtoMessage() {}
 
 func (x *SetDifference) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[28]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2428,7 +2587,7 @@ func (x *SetDifference) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDifference.ProtoReflect.Descriptor instead.
 func (*SetDifference) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{28}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *SetDifference) GetAdded() []*Data {
@@ -2454,7 +2613,7 @@ type MapDifference struct {
 
 func (x *MapDifference) Reset() {
 	*x = MapDifference{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[29]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2466,7 +2625,7 @@ func (x *MapDifference) String() string {
 func (*MapDifference) ProtoMessage() {}
 
 func (x *MapDifference) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[29]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2479,7 +2638,7 @@ func (x *MapDifference) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MapDifference.ProtoReflect.Descriptor instead.
 func (*MapDifference) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{29}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *MapDifference) GetKeys() []*KeyDifference {
@@ -2502,7 +2661,7 @@ type KeyDifference struct {
 
 func (x *KeyDifference) Reset() {
 	*x = KeyDifference{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[30]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2514,7 +2673,7 @@ func (x *KeyDifference) String() string {
 func (*KeyDifference) ProtoMessage() {}
 
 func (x *KeyDifference) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[30]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2527,7 +2686,7 @@ func (x *KeyDifference) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyDifference.ProtoReflect.Descriptor instead.
 func (*KeyDifference) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{30}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *KeyDifference) GetKey() string {
@@ -2561,7 +2720,7 @@ type FlushWatchRequest struct {
 
 func (x *FlushWatchRequest) Reset() {
 	*x = FlushWatchRequest{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[31]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2573,7 +2732,7 @@ func (x *FlushWatchRequest) String() string {
 func (*FlushWatchRequest) ProtoMessage() {}
 
 func (x *FlushWatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[31]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2586,7 +2745,7 @@ func (x *FlushWatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FlushWatchRequest.ProtoReflect.Descriptor instead.
 func (*FlushWatchRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{31}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *FlushWatchRequest) GetResumeToken() string {
@@ -2608,7 +2767,7 @@ type FlushWatchResponse struct {
 
 func (x *FlushWatchResponse) Reset() {
 	*x = FlushWatchResponse{}
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[32]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2620,7 +2779,7 @@ func (x *FlushWatchResponse) String() string {
 func (*FlushWatchResponse) ProtoMessage() {}
 
 func (x *FlushWatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_state_proto_msgTypes[32]
+	mi := &file_crdtmesh_v1_state_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2633,7 +2792,7 @@ func (x *FlushWatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FlushWatchResponse.ProtoReflect.Descriptor instead.
 func (*FlushWatchResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{32}
+	return file_crdtmesh_v1_state_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *FlushWatchResponse) GetFound() bool {
@@ -2688,7 +2847,7 @@ const file_crdtmesh_v1_state_proto_rawDesc = "" +
 	"\x11ListStateResponse\x121\n" +
 	"\aentries\x18\x01 \x03(\v2\x17.crdtmesh.v1.StateEntryR\aentries\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x16\n" +
-	"\x06tokens\x18\x03 \x03(\tR\x06tokens\"\xf1\x04\n" +
+	"\x06tokens\x18\x03 \x03(\tR\x06tokens\"\x89\x05\n" +
 	"\rSelectRequest\x12\x16\n" +
 	"\x06system\x18\x01 \x01(\tR\x06system\x12\x14\n" +
 	"\x05table\x18\x02 \x01(\tR\x05table\x129\n" +
@@ -2711,7 +2870,8 @@ const file_crdtmesh_v1_state_proto_rawDesc = "" +
 	"\x05after\x18\r \x03(\tR\x05after\x12\x1f\n" +
 	"\vwith_tokens\x18\x0e \x01(\bR\n" +
 	"withTokens\x12\x12\n" +
-	"\x04keys\x18\x0f \x03(\tR\x04keys\x1a:\n" +
+	"\x04keys\x18\x0f \x03(\tR\x04keys\x12\x16\n" +
+	"\x06offset\x18\x10 \x01(\rR\x06offset\x1a:\n" +
 	"\fFormatsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\b\n" +
@@ -2730,7 +2890,15 @@ const file_crdtmesh_v1_state_proto_rawDesc = "" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\tR\aversion\x12\x14\n" +
 	"\x05count\x18\x04 \x01(\x04R\x05count\x12\x16\n" +
-	"\x06tokens\x18\x05 \x03(\tR\x06tokens\"_\n" +
+	"\x06tokens\x18\x05 \x03(\tR\x06tokens\"+\n" +
+	"\x11ListTablesRequest\x12\x16\n" +
+	"\x06system\x18\x01 \x01(\tR\x06system\"D\n" +
+	"\x12ListTablesResponse\x12.\n" +
+	"\x06tables\x18\x01 \x03(\v2\x16.crdtmesh.v1.TableInfoR\x06tables\"P\n" +
+	"\tTableInfo\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
+	"\x04rows\x18\x02 \x01(\x04R\x04rows\x12\x1b\n" +
+	"\tkey_field\x18\x03 \x01(\tR\bkeyField\"_\n" +
 	"\n" +
 	"StateEntry\x12'\n" +
 	"\x03key\x18\x01 \x01(\v2\x15.crdtmesh.v1.StateKeyR\x03key\x12(\n" +
@@ -2874,12 +3042,13 @@ const file_crdtmesh_v1_state_proto_rawDesc = "" +
 	"\x0eSNAPSHOT_FIRST\x10\x01\x12\x17\n" +
 	"\x13SNAPSHOT_OTHER_NODE\x10\x02\x12\x14\n" +
 	"\x10SNAPSHOT_EXPIRED\x10\x03\x12\x1c\n" +
-	"\x18SNAPSHOT_OTHER_SELECTION\x10\x042\xf9\x06\n" +
+	"\x18SNAPSHOT_OTHER_SELECTION\x10\x042\xc4\a\n" +
 	"\x05State\x12B\n" +
 	"\x03Get\x12\x1c.crdtmesh.v1.GetStateRequest\x1a\x1d.crdtmesh.v1.GetStateResponse\x12E\n" +
 	"\x04List\x12\x1d.crdtmesh.v1.ListStateRequest\x1a\x1e.crdtmesh.v1.ListStateResponse\x12A\n" +
 	"\x06Select\x12\x1a.crdtmesh.v1.SelectRequest\x1a\x1b.crdtmesh.v1.SelectResponse\x12F\n" +
-	"\vAwaitSelect\x12\x1a.crdtmesh.v1.SelectRequest\x1a\x1b.crdtmesh.v1.SelectResponse\x12K\n" +
+	"\vAwaitSelect\x12\x1a.crdtmesh.v1.SelectRequest\x1a\x1b.crdtmesh.v1.SelectResponse\x12I\n" +
+	"\x06Tables\x12\x1e.crdtmesh.v1.ListTablesRequest\x1a\x1f.crdtmesh.v1.ListTablesResponse\x12K\n" +
 	"\x06Update\x12\x1f.crdtmesh.v1.UpdateStateRequest\x1a .crdtmesh.v1.UpdateStateResponse\x12M\n" +
 	"\n" +
 	"UpdateMany\x12\x1e.crdtmesh.v1.UpdateManyRequest\x1a\x1f.crdtmesh.v1.UpdateManyResponse\x12K\n" +
@@ -2904,7 +3073,7 @@ func file_crdtmesh_v1_state_proto_rawDescGZIP() []byte {
 }
 
 var file_crdtmesh_v1_state_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_crdtmesh_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
+var file_crdtmesh_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
 var file_crdtmesh_v1_state_proto_goTypes = []any{
 	(SnapshotReason)(0),          // 0: crdtmesh.v1.SnapshotReason
 	(StateChange_Kind)(0),        // 1: crdtmesh.v1.StateChange.Kind
@@ -2917,129 +3086,135 @@ var file_crdtmesh_v1_state_proto_goTypes = []any{
 	(*RowCondition)(nil),         // 8: crdtmesh.v1.RowCondition
 	(*RowOrder)(nil),             // 9: crdtmesh.v1.RowOrder
 	(*SelectResponse)(nil),       // 10: crdtmesh.v1.SelectResponse
-	(*StateEntry)(nil),           // 11: crdtmesh.v1.StateEntry
-	(*EntryUpdate)(nil),          // 12: crdtmesh.v1.EntryUpdate
-	(*UpdateStateRequest)(nil),   // 13: crdtmesh.v1.UpdateStateRequest
-	(*UpdateStateResponse)(nil),  // 14: crdtmesh.v1.UpdateStateResponse
-	(*UpdateManyRequest)(nil),    // 15: crdtmesh.v1.UpdateManyRequest
-	(*TableFormats)(nil),         // 16: crdtmesh.v1.TableFormats
-	(*KeyUpdate)(nil),            // 17: crdtmesh.v1.KeyUpdate
-	(*UpdateManyResponse)(nil),   // 18: crdtmesh.v1.UpdateManyResponse
-	(*UpdateResult)(nil),         // 19: crdtmesh.v1.UpdateResult
-	(*DeleteStateRequest)(nil),   // 20: crdtmesh.v1.DeleteStateRequest
-	(*DeleteStateResponse)(nil),  // 21: crdtmesh.v1.DeleteStateResponse
-	(*CompareAndSetRequest)(nil), // 22: crdtmesh.v1.CompareAndSetRequest
-	(*SwapRequest)(nil),          // 23: crdtmesh.v1.SwapRequest
-	(*SwapResponse)(nil),         // 24: crdtmesh.v1.SwapResponse
-	(*AwaitLockRequest)(nil),     // 25: crdtmesh.v1.AwaitLockRequest
-	(*AwaitLockResponse)(nil),    // 26: crdtmesh.v1.AwaitLockResponse
-	(*WatchStateRequest)(nil),    // 27: crdtmesh.v1.WatchStateRequest
-	(*WatchStateResponse)(nil),   // 28: crdtmesh.v1.WatchStateResponse
-	(*StateChange)(nil),          // 29: crdtmesh.v1.StateChange
-	(*SetDifference)(nil),        // 30: crdtmesh.v1.SetDifference
-	(*MapDifference)(nil),        // 31: crdtmesh.v1.MapDifference
-	(*KeyDifference)(nil),        // 32: crdtmesh.v1.KeyDifference
-	(*FlushWatchRequest)(nil),    // 33: crdtmesh.v1.FlushWatchRequest
-	(*FlushWatchResponse)(nil),   // 34: crdtmesh.v1.FlushWatchResponse
-	nil,                          // 35: crdtmesh.v1.SelectRequest.FormatsEntry
-	nil,                          // 36: crdtmesh.v1.TableFormats.FieldsEntry
-	(Level)(0),                   // 37: crdtmesh.v1.Level
-	(*LevelOptions)(nil),         // 38: crdtmesh.v1.LevelOptions
-	(*Data)(nil),                 // 39: crdtmesh.v1.Data
-	(*Value)(nil),                // 40: crdtmesh.v1.Value
-	(*Mutations)(nil),            // 41: crdtmesh.v1.Mutations
-	(ErrorCode)(0),               // 42: crdtmesh.v1.ErrorCode
-	(Outcome)(0),                 // 43: crdtmesh.v1.Outcome
+	(*ListTablesRequest)(nil),    // 11: crdtmesh.v1.ListTablesRequest
+	(*ListTablesResponse)(nil),   // 12: crdtmesh.v1.ListTablesResponse
+	(*TableInfo)(nil),            // 13: crdtmesh.v1.TableInfo
+	(*StateEntry)(nil),           // 14: crdtmesh.v1.StateEntry
+	(*EntryUpdate)(nil),          // 15: crdtmesh.v1.EntryUpdate
+	(*UpdateStateRequest)(nil),   // 16: crdtmesh.v1.UpdateStateRequest
+	(*UpdateStateResponse)(nil),  // 17: crdtmesh.v1.UpdateStateResponse
+	(*UpdateManyRequest)(nil),    // 18: crdtmesh.v1.UpdateManyRequest
+	(*TableFormats)(nil),         // 19: crdtmesh.v1.TableFormats
+	(*KeyUpdate)(nil),            // 20: crdtmesh.v1.KeyUpdate
+	(*UpdateManyResponse)(nil),   // 21: crdtmesh.v1.UpdateManyResponse
+	(*UpdateResult)(nil),         // 22: crdtmesh.v1.UpdateResult
+	(*DeleteStateRequest)(nil),   // 23: crdtmesh.v1.DeleteStateRequest
+	(*DeleteStateResponse)(nil),  // 24: crdtmesh.v1.DeleteStateResponse
+	(*CompareAndSetRequest)(nil), // 25: crdtmesh.v1.CompareAndSetRequest
+	(*SwapRequest)(nil),          // 26: crdtmesh.v1.SwapRequest
+	(*SwapResponse)(nil),         // 27: crdtmesh.v1.SwapResponse
+	(*AwaitLockRequest)(nil),     // 28: crdtmesh.v1.AwaitLockRequest
+	(*AwaitLockResponse)(nil),    // 29: crdtmesh.v1.AwaitLockResponse
+	(*WatchStateRequest)(nil),    // 30: crdtmesh.v1.WatchStateRequest
+	(*WatchStateResponse)(nil),   // 31: crdtmesh.v1.WatchStateResponse
+	(*StateChange)(nil),          // 32: crdtmesh.v1.StateChange
+	(*SetDifference)(nil),        // 33: crdtmesh.v1.SetDifference
+	(*MapDifference)(nil),        // 34: crdtmesh.v1.MapDifference
+	(*KeyDifference)(nil),        // 35: crdtmesh.v1.KeyDifference
+	(*FlushWatchRequest)(nil),    // 36: crdtmesh.v1.FlushWatchRequest
+	(*FlushWatchResponse)(nil),   // 37: crdtmesh.v1.FlushWatchResponse
+	nil,                          // 38: crdtmesh.v1.SelectRequest.FormatsEntry
+	nil,                          // 39: crdtmesh.v1.TableFormats.FieldsEntry
+	(Level)(0),                   // 40: crdtmesh.v1.Level
+	(*LevelOptions)(nil),         // 41: crdtmesh.v1.LevelOptions
+	(*Data)(nil),                 // 42: crdtmesh.v1.Data
+	(*Value)(nil),                // 43: crdtmesh.v1.Value
+	(*Mutations)(nil),            // 44: crdtmesh.v1.Mutations
+	(ErrorCode)(0),               // 45: crdtmesh.v1.ErrorCode
+	(Outcome)(0),                 // 46: crdtmesh.v1.Outcome
 }
 var file_crdtmesh_v1_state_proto_depIdxs = []int32{
 	2,  // 0: crdtmesh.v1.GetStateRequest.key:type_name -> crdtmesh.v1.StateKey
-	37, // 1: crdtmesh.v1.GetStateRequest.level:type_name -> crdtmesh.v1.Level
-	38, // 2: crdtmesh.v1.GetStateRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
-	39, // 3: crdtmesh.v1.GetStateRequest.parts:type_name -> crdtmesh.v1.Data
+	40, // 1: crdtmesh.v1.GetStateRequest.level:type_name -> crdtmesh.v1.Level
+	41, // 2: crdtmesh.v1.GetStateRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
+	42, // 3: crdtmesh.v1.GetStateRequest.parts:type_name -> crdtmesh.v1.Data
 	2,  // 4: crdtmesh.v1.GetStateResponse.key:type_name -> crdtmesh.v1.StateKey
-	40, // 5: crdtmesh.v1.GetStateResponse.value:type_name -> crdtmesh.v1.Value
-	37, // 6: crdtmesh.v1.ListStateRequest.level:type_name -> crdtmesh.v1.Level
-	38, // 7: crdtmesh.v1.ListStateRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
-	11, // 8: crdtmesh.v1.ListStateResponse.entries:type_name -> crdtmesh.v1.StateEntry
+	43, // 5: crdtmesh.v1.GetStateResponse.value:type_name -> crdtmesh.v1.Value
+	40, // 6: crdtmesh.v1.ListStateRequest.level:type_name -> crdtmesh.v1.Level
+	41, // 7: crdtmesh.v1.ListStateRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
+	14, // 8: crdtmesh.v1.ListStateResponse.entries:type_name -> crdtmesh.v1.StateEntry
 	8,  // 9: crdtmesh.v1.SelectRequest.conditions:type_name -> crdtmesh.v1.RowCondition
 	9,  // 10: crdtmesh.v1.SelectRequest.order:type_name -> crdtmesh.v1.RowOrder
-	35, // 11: crdtmesh.v1.SelectRequest.formats:type_name -> crdtmesh.v1.SelectRequest.FormatsEntry
-	37, // 12: crdtmesh.v1.SelectRequest.level:type_name -> crdtmesh.v1.Level
-	38, // 13: crdtmesh.v1.SelectRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
-	39, // 14: crdtmesh.v1.RowCondition.value:type_name -> crdtmesh.v1.Data
-	2,  // 15: crdtmesh.v1.StateEntry.key:type_name -> crdtmesh.v1.StateKey
-	40, // 16: crdtmesh.v1.StateEntry.value:type_name -> crdtmesh.v1.Value
-	2,  // 17: crdtmesh.v1.EntryUpdate.key:type_name -> crdtmesh.v1.StateKey
-	41, // 18: crdtmesh.v1.EntryUpdate.mutations:type_name -> crdtmesh.v1.Mutations
-	2,  // 19: crdtmesh.v1.UpdateStateRequest.key:type_name -> crdtmesh.v1.StateKey
-	41, // 20: crdtmesh.v1.UpdateStateRequest.mutations:type_name -> crdtmesh.v1.Mutations
-	37, // 21: crdtmesh.v1.UpdateStateRequest.level:type_name -> crdtmesh.v1.Level
-	38, // 22: crdtmesh.v1.UpdateStateRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
-	12, // 23: crdtmesh.v1.UpdateStateRequest.others:type_name -> crdtmesh.v1.EntryUpdate
-	40, // 24: crdtmesh.v1.UpdateStateResponse.value:type_name -> crdtmesh.v1.Value
-	40, // 25: crdtmesh.v1.UpdateStateResponse.other_values:type_name -> crdtmesh.v1.Value
-	17, // 26: crdtmesh.v1.UpdateManyRequest.updates:type_name -> crdtmesh.v1.KeyUpdate
-	37, // 27: crdtmesh.v1.UpdateManyRequest.level:type_name -> crdtmesh.v1.Level
-	38, // 28: crdtmesh.v1.UpdateManyRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
-	16, // 29: crdtmesh.v1.UpdateManyRequest.formats:type_name -> crdtmesh.v1.TableFormats
-	36, // 30: crdtmesh.v1.TableFormats.fields:type_name -> crdtmesh.v1.TableFormats.FieldsEntry
-	41, // 31: crdtmesh.v1.KeyUpdate.mutations:type_name -> crdtmesh.v1.Mutations
-	19, // 32: crdtmesh.v1.UpdateManyResponse.results:type_name -> crdtmesh.v1.UpdateResult
-	42, // 33: crdtmesh.v1.UpdateResult.code:type_name -> crdtmesh.v1.ErrorCode
-	43, // 34: crdtmesh.v1.UpdateResult.outcome:type_name -> crdtmesh.v1.Outcome
-	2,  // 35: crdtmesh.v1.DeleteStateRequest.key:type_name -> crdtmesh.v1.StateKey
-	37, // 36: crdtmesh.v1.DeleteStateRequest.level:type_name -> crdtmesh.v1.Level
-	38, // 37: crdtmesh.v1.DeleteStateRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
-	2,  // 38: crdtmesh.v1.CompareAndSetRequest.key:type_name -> crdtmesh.v1.StateKey
-	39, // 39: crdtmesh.v1.CompareAndSetRequest.expected:type_name -> crdtmesh.v1.Data
-	39, // 40: crdtmesh.v1.CompareAndSetRequest.value:type_name -> crdtmesh.v1.Data
-	2,  // 41: crdtmesh.v1.SwapRequest.key:type_name -> crdtmesh.v1.StateKey
-	39, // 42: crdtmesh.v1.SwapRequest.value:type_name -> crdtmesh.v1.Data
-	39, // 43: crdtmesh.v1.SwapResponse.value:type_name -> crdtmesh.v1.Data
-	39, // 44: crdtmesh.v1.SwapResponse.previous:type_name -> crdtmesh.v1.Data
-	24, // 45: crdtmesh.v1.AwaitLockResponse.attempt:type_name -> crdtmesh.v1.SwapResponse
-	0,  // 46: crdtmesh.v1.WatchStateResponse.snapshot_begins:type_name -> crdtmesh.v1.SnapshotReason
-	29, // 47: crdtmesh.v1.WatchStateResponse.changes:type_name -> crdtmesh.v1.StateChange
-	1,  // 48: crdtmesh.v1.StateChange.kind:type_name -> crdtmesh.v1.StateChange.Kind
-	2,  // 49: crdtmesh.v1.StateChange.key:type_name -> crdtmesh.v1.StateKey
-	40, // 50: crdtmesh.v1.StateChange.value:type_name -> crdtmesh.v1.Value
-	40, // 51: crdtmesh.v1.StateChange.old_value:type_name -> crdtmesh.v1.Value
-	30, // 52: crdtmesh.v1.StateChange.set:type_name -> crdtmesh.v1.SetDifference
-	31, // 53: crdtmesh.v1.StateChange.map:type_name -> crdtmesh.v1.MapDifference
-	39, // 54: crdtmesh.v1.SetDifference.added:type_name -> crdtmesh.v1.Data
-	39, // 55: crdtmesh.v1.SetDifference.removed:type_name -> crdtmesh.v1.Data
-	32, // 56: crdtmesh.v1.MapDifference.keys:type_name -> crdtmesh.v1.KeyDifference
-	39, // 57: crdtmesh.v1.KeyDifference.old_value:type_name -> crdtmesh.v1.Data
-	39, // 58: crdtmesh.v1.KeyDifference.new_value:type_name -> crdtmesh.v1.Data
-	3,  // 59: crdtmesh.v1.State.Get:input_type -> crdtmesh.v1.GetStateRequest
-	5,  // 60: crdtmesh.v1.State.List:input_type -> crdtmesh.v1.ListStateRequest
-	7,  // 61: crdtmesh.v1.State.Select:input_type -> crdtmesh.v1.SelectRequest
-	7,  // 62: crdtmesh.v1.State.AwaitSelect:input_type -> crdtmesh.v1.SelectRequest
-	13, // 63: crdtmesh.v1.State.Update:input_type -> crdtmesh.v1.UpdateStateRequest
-	15, // 64: crdtmesh.v1.State.UpdateMany:input_type -> crdtmesh.v1.UpdateManyRequest
-	20, // 65: crdtmesh.v1.State.Delete:input_type -> crdtmesh.v1.DeleteStateRequest
-	22, // 66: crdtmesh.v1.State.CompareAndSet:input_type -> crdtmesh.v1.CompareAndSetRequest
-	23, // 67: crdtmesh.v1.State.Swap:input_type -> crdtmesh.v1.SwapRequest
-	25, // 68: crdtmesh.v1.State.AwaitLock:input_type -> crdtmesh.v1.AwaitLockRequest
-	27, // 69: crdtmesh.v1.State.Watch:input_type -> crdtmesh.v1.WatchStateRequest
-	33, // 70: crdtmesh.v1.State.FlushWatch:input_type -> crdtmesh.v1.FlushWatchRequest
-	4,  // 71: crdtmesh.v1.State.Get:output_type -> crdtmesh.v1.GetStateResponse
-	6,  // 72: crdtmesh.v1.State.List:output_type -> crdtmesh.v1.ListStateResponse
-	10, // 73: crdtmesh.v1.State.Select:output_type -> crdtmesh.v1.SelectResponse
-	10, // 74: crdtmesh.v1.State.AwaitSelect:output_type -> crdtmesh.v1.SelectResponse
-	14, // 75: crdtmesh.v1.State.Update:output_type -> crdtmesh.v1.UpdateStateResponse
-	18, // 76: crdtmesh.v1.State.UpdateMany:output_type -> crdtmesh.v1.UpdateManyResponse
-	21, // 77: crdtmesh.v1.State.Delete:output_type -> crdtmesh.v1.DeleteStateResponse
-	24, // 78: crdtmesh.v1.State.CompareAndSet:output_type -> crdtmesh.v1.SwapResponse
-	24, // 79: crdtmesh.v1.State.Swap:output_type -> crdtmesh.v1.SwapResponse
-	26, // 80: crdtmesh.v1.State.AwaitLock:output_type -> crdtmesh.v1.AwaitLockResponse
-	28, // 81: crdtmesh.v1.State.Watch:output_type -> crdtmesh.v1.WatchStateResponse
-	34, // 82: crdtmesh.v1.State.FlushWatch:output_type -> crdtmesh.v1.FlushWatchResponse
-	71, // [71:83] is the sub-list for method output_type
-	59, // [59:71] is the sub-list for method input_type
-	59, // [59:59] is the sub-list for extension type_name
-	59, // [59:59] is the sub-list for extension extendee
-	0,  // [0:59] is the sub-list for field type_name
+	38, // 11: crdtmesh.v1.SelectRequest.formats:type_name -> crdtmesh.v1.SelectRequest.FormatsEntry
+	40, // 12: crdtmesh.v1.SelectRequest.level:type_name -> crdtmesh.v1.Level
+	41, // 13: crdtmesh.v1.SelectRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
+	42, // 14: crdtmesh.v1.RowCondition.value:type_name -> crdtmesh.v1.Data
+	13, // 15: crdtmesh.v1.ListTablesResponse.tables:type_name -> crdtmesh.v1.TableInfo
+	2,  // 16: crdtmesh.v1.StateEntry.key:type_name -> crdtmesh.v1.StateKey
+	43, // 17: crdtmesh.v1.StateEntry.value:type_name -> crdtmesh.v1.Value
+	2,  // 18: crdtmesh.v1.EntryUpdate.key:type_name -> crdtmesh.v1.StateKey
+	44, // 19: crdtmesh.v1.EntryUpdate.mutations:type_name -> crdtmesh.v1.Mutations
+	2,  // 20: crdtmesh.v1.UpdateStateRequest.key:type_name -> crdtmesh.v1.StateKey
+	44, // 21: crdtmesh.v1.UpdateStateRequest.mutations:type_name -> crdtmesh.v1.Mutations
+	40, // 22: crdtmesh.v1.UpdateStateRequest.level:type_name -> crdtmesh.v1.Level
+	41, // 23: crdtmesh.v1.UpdateStateRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
+	15, // 24: crdtmesh.v1.UpdateStateRequest.others:type_name -> crdtmesh.v1.EntryUpdate
+	43, // 25: crdtmesh.v1.UpdateStateResponse.value:type_name -> crdtmesh.v1.Value
+	43, // 26: crdtmesh.v1.UpdateStateResponse.other_values:type_name -> crdtmesh.v1.Value
+	20, // 27: crdtmesh.v1.UpdateManyRequest.updates:type_name -> crdtmesh.v1.KeyUpdate
+	40, // 28: crdtmesh.v1.UpdateManyRequest.level:type_name -> crdtmesh.v1.Level
+	41, // 29: crdtmesh.v1.UpdateManyRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
+	19, // 30: crdtmesh.v1.UpdateManyRequest.formats:type_name -> crdtmesh.v1.TableFormats
+	39, // 31: crdtmesh.v1.TableFormats.fields:type_name -> crdtmesh.v1.TableFormats.FieldsEntry
+	44, // 32: crdtmesh.v1.KeyUpdate.mutations:type_name -> crdtmesh.v1.Mutations
+	22, // 33: crdtmesh.v1.UpdateManyResponse.results:type_name -> crdtmesh.v1.UpdateResult
+	45, // 34: crdtmesh.v1.UpdateResult.code:type_name -> crdtmesh.v1.ErrorCode
+	46, // 35: crdtmesh.v1.UpdateResult.outcome:type_name -> crdtmesh.v1.Outcome
+	2,  // 36: crdtmesh.v1.DeleteStateRequest.key:type_name -> crdtmesh.v1.StateKey
+	40, // 37: crdtmesh.v1.DeleteStateRequest.level:type_name -> crdtmesh.v1.Level
+	41, // 38: crdtmesh.v1.DeleteStateRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
+	2,  // 39: crdtmesh.v1.CompareAndSetRequest.key:type_name -> crdtmesh.v1.StateKey
+	42, // 40: crdtmesh.v1.CompareAndSetRequest.expected:type_name -> crdtmesh.v1.Data
+	42, // 41: crdtmesh.v1.CompareAndSetRequest.value:type_name -> crdtmesh.v1.Data
+	2,  // 42: crdtmesh.v1.SwapRequest.key:type_name -> crdtmesh.v1.StateKey
+	42, // 43: crdtmesh.v1.SwapRequest.value:type_name -> crdtmesh.v1.Data
+	42, // 44: crdtmesh.v1.SwapResponse.value:type_name -> crdtmesh.v1.Data
+	42, // 45: crdtmesh.v1.SwapResponse.previous:type_name -> crdtmesh.v1.Data
+	27, // 46: crdtmesh.v1.AwaitLockResponse.attempt:type_name -> crdtmesh.v1.SwapResponse
+	0,  // 47: crdtmesh.v1.WatchStateResponse.snapshot_begins:type_name -> crdtmesh.v1.SnapshotReason
+	32, // 48: crdtmesh.v1.WatchStateResponse.changes:type_name -> crdtmesh.v1.StateChange
+	1,  // 49: crdtmesh.v1.StateChange.kind:type_name -> crdtmesh.v1.StateChange.Kind
+	2,  // 50: crdtmesh.v1.StateChange.key:type_name -> crdtmesh.v1.StateKey
+	43, // 51: crdtmesh.v1.StateChange.value:type_name -> crdtmesh.v1.Value
+	43, // 52: crdtmesh.v1.StateChange.old_value:type_name -> crdtmesh.v1.Value
+	33, // 53: crdtmesh.v1.StateChange.set:type_name -> crdtmesh.v1.SetDifference
+	34, // 54: crdtmesh.v1.StateChange.map:type_name -> crdtmesh.v1.MapDifference
+	42, // 55: crdtmesh.v1.SetDifference.added:type_name -> crdtmesh.v1.Data
+	42, // 56: crdtmesh.v1.SetDifference.removed:type_name -> crdtmesh.v1.Data
+	35, // 57: crdtmesh.v1.MapDifference.keys:type_name -> crdtmesh.v1.KeyDifference
+	42, // 58: crdtmesh.v1.KeyDifference.old_value:type_name -> crdtmesh.v1.Data
+	42, // 59: crdtmesh.v1.KeyDifference.new_value:type_name -> crdtmesh.v1.Data
+	3,  // 60: crdtmesh.v1.State.Get:input_type -> crdtmesh.v1.GetStateRequest
+	5,  // 61: crdtmesh.v1.State.List:input_type -> crdtmesh.v1.ListStateRequest
+	7,  // 62: crdtmesh.v1.State.Select:input_type -> crdtmesh.v1.SelectRequest
+	7,  // 63: crdtmesh.v1.State.AwaitSelect:input_type -> crdtmesh.v1.SelectRequest
+	11, // 64: crdtmesh.v1.State.Tables:input_type -> crdtmesh.v1.ListTablesRequest
+	16, // 65: crdtmesh.v1.State.Update:input_type -> crdtmesh.v1.UpdateStateRequest
+	18, // 66: crdtmesh.v1.State.UpdateMany:input_type -> crdtmesh.v1.UpdateManyRequest
+	23, // 67: crdtmesh.v1.State.Delete:input_type -> crdtmesh.v1.DeleteStateRequest
+	25, // 68: crdtmesh.v1.State.CompareAndSet:input_type -> crdtmesh.v1.CompareAndSetRequest
+	26, // 69: crdtmesh.v1.State.Swap:input_type -> crdtmesh.v1.SwapRequest
+	28, // 70: crdtmesh.v1.State.AwaitLock:input_type -> crdtmesh.v1.AwaitLockRequest
+	30, // 71: crdtmesh.v1.State.Watch:input_type -> crdtmesh.v1.WatchStateRequest
+	36, // 72: crdtmesh.v1.State.FlushWatch:input_type -> crdtmesh.v1.FlushWatchRequest
+	4,  // 73: crdtmesh.v1.State.Get:output_type -> crdtmesh.v1.GetStateResponse
+	6,  // 74: crdtmesh.v1.State.List:output_type -> crdtmesh.v1.ListStateResponse
+	10, // 75: crdtmesh.v1.State.Select:output_type -> crdtmesh.v1.SelectResponse
+	10, // 76: crdtmesh.v1.State.AwaitSelect:output_type -> crdtmesh.v1.SelectResponse
+	12, // 77: crdtmesh.v1.State.Tables:output_type -> crdtmesh.v1.ListTablesResponse
+	17, // 78: crdtmesh.v1.State.Update:output_type -> crdtmesh.v1.UpdateStateResponse
+	21, // 79: crdtmesh.v1.State.UpdateMany:output_type -> crdtmesh.v1.UpdateManyResponse
+	24, // 80: crdtmesh.v1.State.Delete:output_type -> crdtmesh.v1.DeleteStateResponse
+	27, // 81: crdtmesh.v1.State.CompareAndSet:output_type -> crdtmesh.v1.SwapResponse
+	27, // 82: crdtmesh.v1.State.Swap:output_type -> crdtmesh.v1.SwapResponse
+	29, // 83: crdtmesh.v1.State.AwaitLock:output_type -> crdtmesh.v1.AwaitLockResponse
+	31, // 84: crdtmesh.v1.State.Watch:output_type -> crdtmesh.v1.WatchStateResponse
+	37, // 85: crdtmesh.v1.State.FlushWatch:output_type -> crdtmesh.v1.FlushWatchResponse
+	73, // [73:86] is the sub-list for method output_type
+	60, // [60:73] is the sub-list for method input_type
+	60, // [60:60] is the sub-list for extension type_name
+	60, // [60:60] is the sub-list for extension extendee
+	0,  // [0:60] is the sub-list for field type_name
 }
 
 func init() { file_crdtmesh_v1_state_proto_init() }
@@ -3050,10 +3225,10 @@ func file_crdtmesh_v1_state_proto_init() {
 	file_crdtmesh_v1_values_proto_init()
 	file_crdtmesh_v1_state_proto_msgTypes[2].OneofWrappers = []any{}
 	file_crdtmesh_v1_state_proto_msgTypes[5].OneofWrappers = []any{}
-	file_crdtmesh_v1_state_proto_msgTypes[11].OneofWrappers = []any{}
-	file_crdtmesh_v1_state_proto_msgTypes[20].OneofWrappers = []any{}
-	file_crdtmesh_v1_state_proto_msgTypes[21].OneofWrappers = []any{}
-	file_crdtmesh_v1_state_proto_msgTypes[25].OneofWrappers = []any{
+	file_crdtmesh_v1_state_proto_msgTypes[14].OneofWrappers = []any{}
+	file_crdtmesh_v1_state_proto_msgTypes[23].OneofWrappers = []any{}
+	file_crdtmesh_v1_state_proto_msgTypes[24].OneofWrappers = []any{}
+	file_crdtmesh_v1_state_proto_msgTypes[28].OneofWrappers = []any{
 		(*WatchStateRequest_Key)(nil),
 		(*WatchStateRequest_Prefix)(nil),
 	}
@@ -3063,7 +3238,7 @@ func file_crdtmesh_v1_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_crdtmesh_v1_state_proto_rawDesc), len(file_crdtmesh_v1_state_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   35,
+			NumMessages:   38,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

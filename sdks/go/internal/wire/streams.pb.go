@@ -649,6 +649,156 @@ func (x *TrimResponse) GetRemoved() uint64 {
 	return 0
 }
 
+type ListStreamsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	System        string                 `protobuf:"bytes,1,opt,name=system,proto3" json:"system,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListStreamsRequest) Reset() {
+	*x = ListStreamsRequest{}
+	mi := &file_crdtmesh_v1_streams_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListStreamsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListStreamsRequest) ProtoMessage() {}
+
+func (x *ListStreamsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_crdtmesh_v1_streams_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListStreamsRequest.ProtoReflect.Descriptor instead.
+func (*ListStreamsRequest) Descriptor() ([]byte, []int) {
+	return file_crdtmesh_v1_streams_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *ListStreamsRequest) GetSystem() string {
+	if x != nil {
+		return x.System
+	}
+	return ""
+}
+
+type ListStreamsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// In the order of their names.
+	Streams       []*StreamInfo `protobuf:"bytes,1,rep,name=streams,proto3" json:"streams,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListStreamsResponse) Reset() {
+	*x = ListStreamsResponse{}
+	mi := &file_crdtmesh_v1_streams_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListStreamsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListStreamsResponse) ProtoMessage() {}
+
+func (x *ListStreamsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_crdtmesh_v1_streams_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListStreamsResponse.ProtoReflect.Descriptor instead.
+func (*ListStreamsResponse) Descriptor() ([]byte, []int) {
+	return file_crdtmesh_v1_streams_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *ListStreamsResponse) GetStreams() []*StreamInfo {
+	if x != nil {
+		return x.Streams
+	}
+	return nil
+}
+
+type StreamInfo struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Name    string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Records uint64                 `protobuf:"varint,2,opt,name=records,proto3" json:"records,omitempty"`
+	// As stored, which is what the limit of a stream counts.
+	Bytes         uint64 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StreamInfo) Reset() {
+	*x = StreamInfo{}
+	mi := &file_crdtmesh_v1_streams_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StreamInfo) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StreamInfo) ProtoMessage() {}
+
+func (x *StreamInfo) ProtoReflect() protoreflect.Message {
+	mi := &file_crdtmesh_v1_streams_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StreamInfo.ProtoReflect.Descriptor instead.
+func (*StreamInfo) Descriptor() ([]byte, []int) {
+	return file_crdtmesh_v1_streams_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *StreamInfo) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *StreamInfo) GetRecords() uint64 {
+	if x != nil {
+		return x.Records
+	}
+	return 0
+}
+
+func (x *StreamInfo) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
 var File_crdtmesh_v1_streams_proto protoreflect.FileDescriptor
 
 const file_crdtmesh_v1_streams_proto_rawDesc = "" +
@@ -705,12 +855,22 @@ const file_crdtmesh_v1_streams_proto_rawDesc = "" +
 	"_before_msB\v\n" +
 	"\t_after_ms\"(\n" +
 	"\fTrimResponse\x12\x18\n" +
-	"\aremoved\x18\x01 \x01(\x04R\aremoved2\x94\x02\n" +
+	"\aremoved\x18\x01 \x01(\x04R\aremoved\",\n" +
+	"\x12ListStreamsRequest\x12\x16\n" +
+	"\x06system\x18\x01 \x01(\tR\x06system\"H\n" +
+	"\x13ListStreamsResponse\x121\n" +
+	"\astreams\x18\x01 \x03(\v2\x17.crdtmesh.v1.StreamInfoR\astreams\"P\n" +
+	"\n" +
+	"StreamInfo\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
+	"\arecords\x18\x02 \x01(\x04R\arecords\x12\x14\n" +
+	"\x05bytes\x18\x03 \x01(\x04R\x05bytes2\xdf\x02\n" +
 	"\aStreams\x12A\n" +
 	"\x06Append\x12\x1a.crdtmesh.v1.AppendRequest\x1a\x1b.crdtmesh.v1.AppendResponse\x12G\n" +
 	"\x04Read\x12\x1e.crdtmesh.v1.ReadStreamRequest\x1a\x1f.crdtmesh.v1.ReadStreamResponse\x12@\n" +
 	"\x06Follow\x12\x1a.crdtmesh.v1.FollowRequest\x1a\x18.crdtmesh.v1.StreamBatch0\x01\x12;\n" +
-	"\x04Trim\x12\x18.crdtmesh.v1.TrimRequest\x1a\x19.crdtmesh.v1.TrimResponseb\x06proto3"
+	"\x04Trim\x12\x18.crdtmesh.v1.TrimRequest\x1a\x19.crdtmesh.v1.TrimResponse\x12I\n" +
+	"\x04List\x12\x1f.crdtmesh.v1.ListStreamsRequest\x1a .crdtmesh.v1.ListStreamsResponseb\x06proto3"
 
 var (
 	file_crdtmesh_v1_streams_proto_rawDescOnce sync.Once
@@ -724,43 +884,49 @@ func file_crdtmesh_v1_streams_proto_rawDescGZIP() []byte {
 	return file_crdtmesh_v1_streams_proto_rawDescData
 }
 
-var file_crdtmesh_v1_streams_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
+var file_crdtmesh_v1_streams_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_crdtmesh_v1_streams_proto_goTypes = []any{
-	(*StreamRecord)(nil),       // 0: crdtmesh.v1.StreamRecord
-	(*AppendRequest)(nil),      // 1: crdtmesh.v1.AppendRequest
-	(*AppendResponse)(nil),     // 2: crdtmesh.v1.AppendResponse
-	(*ReadStreamRequest)(nil),  // 3: crdtmesh.v1.ReadStreamRequest
-	(*ReadStreamResponse)(nil), // 4: crdtmesh.v1.ReadStreamResponse
-	(*FollowRequest)(nil),      // 5: crdtmesh.v1.FollowRequest
-	(*StreamBatch)(nil),        // 6: crdtmesh.v1.StreamBatch
-	(*TrimRequest)(nil),        // 7: crdtmesh.v1.TrimRequest
-	(*TrimResponse)(nil),       // 8: crdtmesh.v1.TrimResponse
-	(*Data)(nil),               // 9: crdtmesh.v1.Data
-	(Level)(0),                 // 10: crdtmesh.v1.Level
-	(*LevelOptions)(nil),       // 11: crdtmesh.v1.LevelOptions
+	(*StreamRecord)(nil),        // 0: crdtmesh.v1.StreamRecord
+	(*AppendRequest)(nil),       // 1: crdtmesh.v1.AppendRequest
+	(*AppendResponse)(nil),      // 2: crdtmesh.v1.AppendResponse
+	(*ReadStreamRequest)(nil),   // 3: crdtmesh.v1.ReadStreamRequest
+	(*ReadStreamResponse)(nil),  // 4: crdtmesh.v1.ReadStreamResponse
+	(*FollowRequest)(nil),       // 5: crdtmesh.v1.FollowRequest
+	(*StreamBatch)(nil),         // 6: crdtmesh.v1.StreamBatch
+	(*TrimRequest)(nil),         // 7: crdtmesh.v1.TrimRequest
+	(*TrimResponse)(nil),        // 8: crdtmesh.v1.TrimResponse
+	(*ListStreamsRequest)(nil),  // 9: crdtmesh.v1.ListStreamsRequest
+	(*ListStreamsResponse)(nil), // 10: crdtmesh.v1.ListStreamsResponse
+	(*StreamInfo)(nil),          // 11: crdtmesh.v1.StreamInfo
+	(*Data)(nil),                // 12: crdtmesh.v1.Data
+	(Level)(0),                  // 13: crdtmesh.v1.Level
+	(*LevelOptions)(nil),        // 14: crdtmesh.v1.LevelOptions
 }
 var file_crdtmesh_v1_streams_proto_depIdxs = []int32{
-	9,  // 0: crdtmesh.v1.StreamRecord.value:type_name -> crdtmesh.v1.Data
+	12, // 0: crdtmesh.v1.StreamRecord.value:type_name -> crdtmesh.v1.Data
 	0,  // 1: crdtmesh.v1.AppendRequest.records:type_name -> crdtmesh.v1.StreamRecord
-	10, // 2: crdtmesh.v1.AppendRequest.level:type_name -> crdtmesh.v1.Level
-	11, // 3: crdtmesh.v1.AppendRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
+	13, // 2: crdtmesh.v1.AppendRequest.level:type_name -> crdtmesh.v1.Level
+	14, // 3: crdtmesh.v1.AppendRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
 	0,  // 4: crdtmesh.v1.ReadStreamResponse.records:type_name -> crdtmesh.v1.StreamRecord
 	0,  // 5: crdtmesh.v1.StreamBatch.records:type_name -> crdtmesh.v1.StreamRecord
-	10, // 6: crdtmesh.v1.TrimRequest.level:type_name -> crdtmesh.v1.Level
-	11, // 7: crdtmesh.v1.TrimRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
-	1,  // 8: crdtmesh.v1.Streams.Append:input_type -> crdtmesh.v1.AppendRequest
-	3,  // 9: crdtmesh.v1.Streams.Read:input_type -> crdtmesh.v1.ReadStreamRequest
-	5,  // 10: crdtmesh.v1.Streams.Follow:input_type -> crdtmesh.v1.FollowRequest
-	7,  // 11: crdtmesh.v1.Streams.Trim:input_type -> crdtmesh.v1.TrimRequest
-	2,  // 12: crdtmesh.v1.Streams.Append:output_type -> crdtmesh.v1.AppendResponse
-	4,  // 13: crdtmesh.v1.Streams.Read:output_type -> crdtmesh.v1.ReadStreamResponse
-	6,  // 14: crdtmesh.v1.Streams.Follow:output_type -> crdtmesh.v1.StreamBatch
-	8,  // 15: crdtmesh.v1.Streams.Trim:output_type -> crdtmesh.v1.TrimResponse
-	12, // [12:16] is the sub-list for method output_type
-	8,  // [8:12] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	13, // 6: crdtmesh.v1.TrimRequest.level:type_name -> crdtmesh.v1.Level
+	14, // 7: crdtmesh.v1.TrimRequest.level_options:type_name -> crdtmesh.v1.LevelOptions
+	11, // 8: crdtmesh.v1.ListStreamsResponse.streams:type_name -> crdtmesh.v1.StreamInfo
+	1,  // 9: crdtmesh.v1.Streams.Append:input_type -> crdtmesh.v1.AppendRequest
+	3,  // 10: crdtmesh.v1.Streams.Read:input_type -> crdtmesh.v1.ReadStreamRequest
+	5,  // 11: crdtmesh.v1.Streams.Follow:input_type -> crdtmesh.v1.FollowRequest
+	7,  // 12: crdtmesh.v1.Streams.Trim:input_type -> crdtmesh.v1.TrimRequest
+	9,  // 13: crdtmesh.v1.Streams.List:input_type -> crdtmesh.v1.ListStreamsRequest
+	2,  // 14: crdtmesh.v1.Streams.Append:output_type -> crdtmesh.v1.AppendResponse
+	4,  // 15: crdtmesh.v1.Streams.Read:output_type -> crdtmesh.v1.ReadStreamResponse
+	6,  // 16: crdtmesh.v1.Streams.Follow:output_type -> crdtmesh.v1.StreamBatch
+	8,  // 17: crdtmesh.v1.Streams.Trim:output_type -> crdtmesh.v1.TrimResponse
+	10, // 18: crdtmesh.v1.Streams.List:output_type -> crdtmesh.v1.ListStreamsResponse
+	14, // [14:19] is the sub-list for method output_type
+	9,  // [9:14] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_crdtmesh_v1_streams_proto_init() }
@@ -778,7 +944,7 @@ func file_crdtmesh_v1_streams_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_crdtmesh_v1_streams_proto_rawDesc), len(file_crdtmesh_v1_streams_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   9,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -54,6 +54,11 @@ class StateStub:
                 request_serializer=crdtmesh_dot_v1_dot_state__pb2.SelectRequest.SerializeToString,
                 response_deserializer=crdtmesh_dot_v1_dot_state__pb2.SelectResponse.FromString,
                 _registered_method=True)
+        self.Tables = channel.unary_unary(
+                '/crdtmesh.v1.State/Tables',
+                request_serializer=crdtmesh_dot_v1_dot_state__pb2.ListTablesRequest.SerializeToString,
+                response_deserializer=crdtmesh_dot_v1_dot_state__pb2.ListTablesResponse.FromString,
+                _registered_method=True)
         self.Update = channel.unary_unary(
                 '/crdtmesh.v1.State/Update',
                 request_serializer=crdtmesh_dot_v1_dot_state__pb2.UpdateStateRequest.SerializeToString,
@@ -125,6 +130,13 @@ class StateServicer:
     def AwaitSelect(self, request, context):
         """A long poll for the result of a query, which has one page. It responds when the result's version is not
         `other_than`. After half of the timeout, it responds with only that version.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def Tables(self, request, context):
+        """Lists the tables of a system that have rows at this node. It counts their keys, and builds no index.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -219,6 +231,11 @@ def add_StateServicer_to_server(servicer, server):
                     servicer.AwaitSelect,
                     request_deserializer=crdtmesh_dot_v1_dot_state__pb2.SelectRequest.FromString,
                     response_serializer=crdtmesh_dot_v1_dot_state__pb2.SelectResponse.SerializeToString,
+            ),
+            'Tables': grpc.unary_unary_rpc_method_handler(
+                    servicer.Tables,
+                    request_deserializer=crdtmesh_dot_v1_dot_state__pb2.ListTablesRequest.FromString,
+                    response_serializer=crdtmesh_dot_v1_dot_state__pb2.ListTablesResponse.SerializeToString,
             ),
             'Update': grpc.unary_unary_rpc_method_handler(
                     servicer.Update,
@@ -369,6 +386,33 @@ class State:
             '/crdtmesh.v1.State/AwaitSelect',
             crdtmesh_dot_v1_dot_state__pb2.SelectRequest.SerializeToString,
             crdtmesh_dot_v1_dot_state__pb2.SelectResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Tables(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/crdtmesh.v1.State/Tables',
+            crdtmesh_dot_v1_dot_state__pb2.ListTablesRequest.SerializeToString,
+            crdtmesh_dot_v1_dot_state__pb2.ListTablesResponse.FromString,
             options,
             channel_credentials,
             insecure,

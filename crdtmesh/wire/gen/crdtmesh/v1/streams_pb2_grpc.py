@@ -54,6 +54,11 @@ class StreamsStub:
                 request_serializer=crdtmesh_dot_v1_dot_streams__pb2.TrimRequest.SerializeToString,
                 response_deserializer=crdtmesh_dot_v1_dot_streams__pb2.TrimResponse.FromString,
                 _registered_method=True)
+        self.List = channel.unary_unary(
+                '/crdtmesh.v1.Streams/List',
+                request_serializer=crdtmesh_dot_v1_dot_streams__pb2.ListStreamsRequest.SerializeToString,
+                response_deserializer=crdtmesh_dot_v1_dot_streams__pb2.ListStreamsResponse.FromString,
+                _registered_method=True)
 
 
 class StreamsServicer:
@@ -87,6 +92,13 @@ class StreamsServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def List(self, request, context):
+        """Lists the streams of a system that have records at this node.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_StreamsServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -109,6 +121,11 @@ def add_StreamsServicer_to_server(servicer, server):
                     servicer.Trim,
                     request_deserializer=crdtmesh_dot_v1_dot_streams__pb2.TrimRequest.FromString,
                     response_serializer=crdtmesh_dot_v1_dot_streams__pb2.TrimResponse.SerializeToString,
+            ),
+            'List': grpc.unary_unary_rpc_method_handler(
+                    servicer.List,
+                    request_deserializer=crdtmesh_dot_v1_dot_streams__pb2.ListStreamsRequest.FromString,
+                    response_serializer=crdtmesh_dot_v1_dot_streams__pb2.ListStreamsResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -219,6 +236,33 @@ class Streams:
             '/crdtmesh.v1.Streams/Trim',
             crdtmesh_dot_v1_dot_streams__pb2.TrimRequest.SerializeToString,
             crdtmesh_dot_v1_dot_streams__pb2.TrimResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def List(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/crdtmesh.v1.Streams/List',
+            crdtmesh_dot_v1_dot_streams__pb2.ListStreamsRequest.SerializeToString,
+            crdtmesh_dot_v1_dot_streams__pb2.ListStreamsResponse.FromString,
             options,
             channel_credentials,
             insecure,

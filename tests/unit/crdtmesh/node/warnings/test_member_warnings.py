@@ -83,6 +83,7 @@ async def test_a_node_that_has_not_caught_up_is_no_part_of_a_majority(uncounted:
         warnings = MemberWarnings("c", other, cluster="home", tagged=cluster_hash("home"))
         (text,) = warnings.shown([agent.local, other.local, third.local], ["a", "b", "c", "d", "e"])
         assert text.startswith(f"unreachable voters: 'a', 'b' {words}")
+        assert text.endswith("crdtmesh members remove a, or the same with another of these names")
 
 
 @pytest.mark.parametrize(

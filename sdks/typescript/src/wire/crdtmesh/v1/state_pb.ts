@@ -14,7 +14,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file crdtmesh/v1/state.proto.
  */
 export const file_crdtmesh_v1_state: GenFile = /*@__PURE__*/
-  fileDesc("ChdjcmR0bWVzaC92MS9zdGF0ZS5wcm90bxILY3JkdG1lc2gudjEiNQoIU3RhdGVLZXkSDgoGc3lzdGVtGAEgASgJEgsKA2tleRgCIAEoCRIMCgR0eXBlGAMgASgJItIBCg9HZXRTdGF0ZVJlcXVlc3QSIgoDa2V5GAEgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSIQoFbGV2ZWwYAiABKA4yEi5jcmR0bWVzaC52MS5MZXZlbBIwCg1sZXZlbF9vcHRpb25zGAMgASgLMhkuY3JkdG1lc2gudjEuTGV2ZWxPcHRpb25zEg0KBWFmdGVyGAQgAygJEhUKDXdpdGhvdXRfdG9rZW4YBSABKAgSIAoFcGFydHMYBiADKAsyES5jcmR0bWVzaC52MS5EYXRhIqUBChBHZXRTdGF0ZVJlc3BvbnNlEg0KBWZvdW5kGAEgASgIEiIKA2tleRgCIAEoCzIVLmNyZHRtZXNoLnYxLlN0YXRlS2V5EiEKBXZhbHVlGAMgASgLMhIuY3JkdG1lc2gudjEuVmFsdWUSDQoFdG9rZW4YBCABKAkSGgoNZXhwaXJlc19hdF9tcxgFIAEoBEgAiAEBQhAKDl9leHBpcmVzX2F0X21zIuUBChBMaXN0U3RhdGVSZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCRIOCgZwcmVmaXgYAiABKAkSEQoJcGFnZV9zaXplGAMgASgNEhIKCnBhZ2VfdG9rZW4YBCABKAkSIQoFbGV2ZWwYBSABKA4yEi5jcmR0bWVzaC52MS5MZXZlbBIwCg1sZXZlbF9vcHRpb25zGAYgASgLMhkuY3JkdG1lc2gudjEuTGV2ZWxPcHRpb25zEhEKCXRlbXBsYXRlcxgHIAMoCRINCgVhZnRlchgIIAMoCRITCgt3aXRoX3Rva2VucxgJIAEoCCJmChFMaXN0U3RhdGVSZXNwb25zZRIoCgdlbnRyaWVzGAEgAygLMhcuY3JkdG1lc2gudjEuU3RhdGVFbnRyeRIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkSDgoGdG9rZW5zGAMgAygJIt0DCg1TZWxlY3RSZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCRINCgV0YWJsZRgCIAEoCRItCgpjb25kaXRpb25zGAMgAygLMhkuY3JkdG1lc2gudjEuUm93Q29uZGl0aW9uEiQKBW9yZGVyGAQgAygLMhUuY3JkdG1lc2gudjEuUm93T3JkZXISEgoFbGltaXQYBSABKA1IAIgBARISCgpwYWdlX3Rva2VuGAYgASgJEjgKB2Zvcm1hdHMYByADKAsyJy5jcmR0bWVzaC52MS5TZWxlY3RSZXF1ZXN0LkZvcm1hdHNFbnRyeRINCgVrbm93bhgIIAMoCRISCgpvbmx5X2NvdW50GAkgASgIEhIKCm90aGVyX3RoYW4YCiABKAkSIQoFbGV2ZWwYCyABKA4yEi5jcmR0bWVzaC52MS5MZXZlbBIwCg1sZXZlbF9vcHRpb25zGAwgASgLMhkuY3JkdG1lc2gudjEuTGV2ZWxPcHRpb25zEg0KBWFmdGVyGA0gAygJEhMKC3dpdGhfdG9rZW5zGA4gASgIEgwKBGtleXMYDyADKAkaLgoMRm9ybWF0c0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAFCCAoGX2xpbWl0IlEKDFJvd0NvbmRpdGlvbhINCgVmaWVsZBgBIAEoCRIQCghvcGVyYXRvchgCIAEoCRIgCgV2YWx1ZRgDIAEoCzIRLmNyZHRtZXNoLnYxLkRhdGEiLQoIUm93T3JkZXISDQoFZmllbGQYASABKAkSEgoKZGVzY2VuZGluZxgCIAEoCCJnCg5TZWxlY3RSZXNwb25zZRIMCgRyb3dzGAEgASgJEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCRIPCgd2ZXJzaW9uGAMgASgJEg0KBWNvdW50GAQgASgEEg4KBnRva2VucxgFIAMoCSJTCgpTdGF0ZUVudHJ5EiIKA2tleRgBIAEoCzIVLmNyZHRtZXNoLnYxLlN0YXRlS2V5EiEKBXZhbHVlGAIgASgLMhIuY3JkdG1lc2gudjEuVmFsdWUiXAoLRW50cnlVcGRhdGUSIgoDa2V5GAEgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSKQoJbXV0YXRpb25zGAIgASgLMhYuY3JkdG1lc2gudjEuTXV0YXRpb25zIsYCChJVcGRhdGVTdGF0ZVJlcXVlc3QSIgoDa2V5GAEgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSKQoJbXV0YXRpb25zGAIgASgLMhYuY3JkdG1lc2gudjEuTXV0YXRpb25zEiEKBWxldmVsGAMgASgOMhIuY3JkdG1lc2gudjEuTGV2ZWwSMAoNbGV2ZWxfb3B0aW9ucxgEIAEoCzIZLmNyZHRtZXNoLnYxLkxldmVsT3B0aW9ucxIoCgZvdGhlcnMYBSADKAsyGC5jcmR0bWVzaC52MS5FbnRyeVVwZGF0ZRIUCgxvcGVyYXRpb25faWQYBiABKAkSEwoGdHRsX21zGAcgASgESACIAQESFQoNd2l0aG91dF90b2tlbhgIIAEoCBIVCg13aXRob3V0X3ZhbHVlGAkgASgIQgkKB190dGxfbXMiggEKE1VwZGF0ZVN0YXRlUmVzcG9uc2USDwoHY2hhbmdlZBgBIAEoCBIhCgV2YWx1ZRgCIAEoCzISLmNyZHRtZXNoLnYxLlZhbHVlEigKDG90aGVyX3ZhbHVlcxgDIAMoCzISLmNyZHRtZXNoLnYxLlZhbHVlEg0KBXRva2VuGAQgASgJIuQBChFVcGRhdGVNYW55UmVxdWVzdBIOCgZzeXN0ZW0YASABKAkSJwoHdXBkYXRlcxgCIAMoCzIWLmNyZHRtZXNoLnYxLktleVVwZGF0ZRIhCgVsZXZlbBgDIAEoDjISLmNyZHRtZXNoLnYxLkxldmVsEjAKDWxldmVsX29wdGlvbnMYBCABKAsyGS5jcmR0bWVzaC52MS5MZXZlbE9wdGlvbnMSFQoNd2l0aG91dF90b2tlbhgFIAEoCBIqCgdmb3JtYXRzGAYgASgLMhkuY3JkdG1lc2gudjEuVGFibGVGb3JtYXRzIpgBCgxUYWJsZUZvcm1hdHMSDQoFdGFibGUYASABKAkSNQoGZmllbGRzGAIgAygLMiUuY3JkdG1lc2gudjEuVGFibGVGb3JtYXRzLkZpZWxkc0VudHJ5EhMKC2lzX2NvbXBsZXRlGAMgASgIGi0KC0ZpZWxkc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiUQoJS2V5VXBkYXRlEgsKA2tleRgBIAEoCRIMCgR0eXBlGAIgASgJEikKCW11dGF0aW9ucxgDIAEoCzIWLmNyZHRtZXNoLnYxLk11dGF0aW9ucyJQChJVcGRhdGVNYW55UmVzcG9uc2USKgoHcmVzdWx0cxgBIAMoCzIZLmNyZHRtZXNoLnYxLlVwZGF0ZVJlc3VsdBIOCgZ0b2tlbnMYAiADKAkijgEKDFVwZGF0ZVJlc3VsdBIPCgdjaGFuZ2VkGAEgASgIEiQKBGNvZGUYAiABKA4yFi5jcmR0bWVzaC52MS5FcnJvckNvZGUSJQoHb3V0Y29tZRgDIAEoDjIULmNyZHRtZXNoLnYxLk91dGNvbWUSDwoHbWVzc2FnZRgEIAEoCRIPCgdyZWZ1c2FsGAUgASgJIqQBChJEZWxldGVTdGF0ZVJlcXVlc3QSIgoDa2V5GAEgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSIQoFbGV2ZWwYAiABKA4yEi5jcmR0bWVzaC52MS5MZXZlbBIwCg1sZXZlbF9vcHRpb25zGAMgASgLMhkuY3JkdG1lc2gudjEuTGV2ZWxPcHRpb25zEhUKDXdpdGhvdXRfdG9rZW4YBCABKAgiMwoTRGVsZXRlU3RhdGVSZXNwb25zZRINCgVmb3VuZBgBIAEoCBINCgV0b2tlbhgCIAEoCSLOAQoUQ29tcGFyZUFuZFNldFJlcXVlc3QSIgoDa2V5GAEgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSIwoIZXhwZWN0ZWQYAiABKAsyES5jcmR0bWVzaC52MS5EYXRhEiAKBXZhbHVlGAMgASgLMhEuY3JkdG1lc2gudjEuRGF0YRITCgZ0dGxfbXMYBCABKARIAIgBARIUCgxvcGVyYXRpb25faWQYBSABKAkSFQoNd2l0aG91dF90b2tlbhgGIAEoCEIJCgdfdHRsX21zIqABCgtTd2FwUmVxdWVzdBIiCgNrZXkYASABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRIgCgV2YWx1ZRgCIAEoCzIRLmNyZHRtZXNoLnYxLkRhdGESEwoGdHRsX21zGAMgASgESACIAQESFAoMb3BlcmF0aW9uX2lkGAQgASgJEhUKDXdpdGhvdXRfdG9rZW4YBSABKAhCCQoHX3R0bF9tcyKGAQoMU3dhcFJlc3BvbnNlEg8KB2FwcGxpZWQYASABKAgSIAoFdmFsdWUYAiABKAsyES5jcmR0bWVzaC52MS5EYXRhEiMKCHByZXZpb3VzGAMgASgLMhEuY3JkdG1lc2gudjEuRGF0YRIPCgd2ZXJzaW9uGAQgASgEEg0KBXRva2VuGAUgASgJInEKEEF3YWl0TG9ja1JlcXVlc3QSDgoGc3lzdGVtGAEgASgJEgwKBG5hbWUYAiABKAkSDgoGaG9sZGVyGAMgASgJEg4KBnRpY2tldBgEIAEoCRIPCgd3YWl0X21zGAUgASgNEg4KBnR0bF9tcxgGIAEoBCJPChFBd2FpdExvY2tSZXNwb25zZRIqCgdhdHRlbXB0GAEgASgLMhkuY3JkdG1lc2gudjEuU3dhcFJlc3BvbnNlEg4KBnRpY2tldBgCIAEoCSLGAQoRV2F0Y2hTdGF0ZVJlcXVlc3QSDgoGc3lzdGVtGAEgASgJEg0KA2tleRgCIAEoCUgAEhAKBnByZWZpeBgDIAEoCUgAEgwKBHR5cGUYBCABKAkSGAoLaW50ZXJ2YWxfbXMYBSABKA1IAYgBARIUCgxyZXN1bWVfdG9rZW4YBiABKAkSDgoGbGF0ZXN0GAcgASgIEhUKDXdob2xlX3VwZGF0ZXMYCCABKAhCCwoJc2VsZWN0aW9uQg4KDF9pbnRlcnZhbF9tcyLIAQoSV2F0Y2hTdGF0ZVJlc3BvbnNlEjQKD3NuYXBzaG90X2JlZ2lucxgBIAEoDjIbLmNyZHRtZXNoLnYxLlNuYXBzaG90UmVhc29uEikKB2NoYW5nZXMYAiADKAsyGC5jcmR0bWVzaC52MS5TdGF0ZUNoYW5nZRIZChFzbmFwc2hvdF9jb21wbGV0ZRgDIAEoCBIUCgxyZXN1bWVfdG9rZW4YBCABKAkSEQoJY29udGludWVzGAYgASgISgQIBRAGUgd3YXJuaW5nIuwCCgtTdGF0ZUNoYW5nZRIrCgRraW5kGAEgASgOMh0uY3JkdG1lc2gudjEuU3RhdGVDaGFuZ2UuS2luZBIiCgNrZXkYAiABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRIhCgV2YWx1ZRgDIAEoCzISLmNyZHRtZXNoLnYxLlZhbHVlEiUKCW9sZF92YWx1ZRgEIAEoCzISLmNyZHRtZXNoLnYxLlZhbHVlEicKA3NldBgFIAEoCzIaLmNyZHRtZXNoLnYxLlNldERpZmZlcmVuY2USJwoDbWFwGAYgASgLMhouY3JkdG1lc2gudjEuTWFwRGlmZmVyZW5jZRIOCgZsYWdnZWQYByABKAgSDwoHZXhwaXJlZBgIIAEoCCJPCgRLaW5kEhQKEEtJTkRfVU5TUEVDSUZJRUQQABILCgdQUkVTRU5UEAESCgoGQUJTRU5UEAISCwoHQ0hBTkdFRBADEgsKB0RFTEVURUQQBCJVCg1TZXREaWZmZXJlbmNlEiAKBWFkZGVkGAEgAygLMhEuY3JkdG1lc2gudjEuRGF0YRIiCgdyZW1vdmVkGAIgAygLMhEuY3JkdG1lc2gudjEuRGF0YSI5Cg1NYXBEaWZmZXJlbmNlEigKBGtleXMYASADKAsyGi5jcmR0bWVzaC52MS5LZXlEaWZmZXJlbmNlImgKDUtleURpZmZlcmVuY2USCwoDa2V5GAEgASgJEiQKCW9sZF92YWx1ZRgCIAEoCzIRLmNyZHRtZXNoLnYxLkRhdGESJAoJbmV3X3ZhbHVlGAMgASgLMhEuY3JkdG1lc2gudjEuRGF0YSIpChFGbHVzaFdhdGNoUmVxdWVzdBIUCgxyZXN1bWVfdG9rZW4YASABKAkiNQoSRmx1c2hXYXRjaFJlc3BvbnNlEg0KBWZvdW5kGAEgASgIEhAKCG1lc3NhZ2VzGAIgASgEKoQBCg5TbmFwc2hvdFJlYXNvbhIRCg1TTkFQU0hPVF9OT05FEAASEgoOU05BUFNIT1RfRklSU1QQARIXChNTTkFQU0hPVF9PVEhFUl9OT0RFEAISFAoQU05BUFNIT1RfRVhQSVJFRBADEhwKGFNOQVBTSE9UX09USEVSX1NFTEVDVElPThAEMvkGCgVTdGF0ZRJCCgNHZXQSHC5jcmR0bWVzaC52MS5HZXRTdGF0ZVJlcXVlc3QaHS5jcmR0bWVzaC52MS5HZXRTdGF0ZVJlc3BvbnNlEkUKBExpc3QSHS5jcmR0bWVzaC52MS5MaXN0U3RhdGVSZXF1ZXN0Gh4uY3JkdG1lc2gudjEuTGlzdFN0YXRlUmVzcG9uc2USQQoGU2VsZWN0EhouY3JkdG1lc2gudjEuU2VsZWN0UmVxdWVzdBobLmNyZHRtZXNoLnYxLlNlbGVjdFJlc3BvbnNlEkYKC0F3YWl0U2VsZWN0EhouY3JkdG1lc2gudjEuU2VsZWN0UmVxdWVzdBobLmNyZHRtZXNoLnYxLlNlbGVjdFJlc3BvbnNlEksKBlVwZGF0ZRIfLmNyZHRtZXNoLnYxLlVwZGF0ZVN0YXRlUmVxdWVzdBogLmNyZHRtZXNoLnYxLlVwZGF0ZVN0YXRlUmVzcG9uc2USTQoKVXBkYXRlTWFueRIeLmNyZHRtZXNoLnYxLlVwZGF0ZU1hbnlSZXF1ZXN0Gh8uY3JkdG1lc2gudjEuVXBkYXRlTWFueVJlc3BvbnNlEksKBkRlbGV0ZRIfLmNyZHRtZXNoLnYxLkRlbGV0ZVN0YXRlUmVxdWVzdBogLmNyZHRtZXNoLnYxLkRlbGV0ZVN0YXRlUmVzcG9uc2USTQoNQ29tcGFyZUFuZFNldBIhLmNyZHRtZXNoLnYxLkNvbXBhcmVBbmRTZXRSZXF1ZXN0GhkuY3JkdG1lc2gudjEuU3dhcFJlc3BvbnNlEjsKBFN3YXASGC5jcmR0bWVzaC52MS5Td2FwUmVxdWVzdBoZLmNyZHRtZXNoLnYxLlN3YXBSZXNwb25zZRJKCglBd2FpdExvY2sSHS5jcmR0bWVzaC52MS5Bd2FpdExvY2tSZXF1ZXN0Gh4uY3JkdG1lc2gudjEuQXdhaXRMb2NrUmVzcG9uc2USSgoFV2F0Y2gSHi5jcmR0bWVzaC52MS5XYXRjaFN0YXRlUmVxdWVzdBofLmNyZHRtZXNoLnYxLldhdGNoU3RhdGVSZXNwb25zZTABEk0KCkZsdXNoV2F0Y2gSHi5jcmR0bWVzaC52MS5GbHVzaFdhdGNoUmVxdWVzdBofLmNyZHRtZXNoLnYxLkZsdXNoV2F0Y2hSZXNwb25zZWIGcHJvdG8z", [file_crdtmesh_v1_values]);
+  fileDesc("ChdjcmR0bWVzaC92MS9zdGF0ZS5wcm90bxILY3JkdG1lc2gudjEiNQoIU3RhdGVLZXkSDgoGc3lzdGVtGAEgASgJEgsKA2tleRgCIAEoCRIMCgR0eXBlGAMgASgJItIBCg9HZXRTdGF0ZVJlcXVlc3QSIgoDa2V5GAEgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSIQoFbGV2ZWwYAiABKA4yEi5jcmR0bWVzaC52MS5MZXZlbBIwCg1sZXZlbF9vcHRpb25zGAMgASgLMhkuY3JkdG1lc2gudjEuTGV2ZWxPcHRpb25zEg0KBWFmdGVyGAQgAygJEhUKDXdpdGhvdXRfdG9rZW4YBSABKAgSIAoFcGFydHMYBiADKAsyES5jcmR0bWVzaC52MS5EYXRhIqUBChBHZXRTdGF0ZVJlc3BvbnNlEg0KBWZvdW5kGAEgASgIEiIKA2tleRgCIAEoCzIVLmNyZHRtZXNoLnYxLlN0YXRlS2V5EiEKBXZhbHVlGAMgASgLMhIuY3JkdG1lc2gudjEuVmFsdWUSDQoFdG9rZW4YBCABKAkSGgoNZXhwaXJlc19hdF9tcxgFIAEoBEgAiAEBQhAKDl9leHBpcmVzX2F0X21zIuUBChBMaXN0U3RhdGVSZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCRIOCgZwcmVmaXgYAiABKAkSEQoJcGFnZV9zaXplGAMgASgNEhIKCnBhZ2VfdG9rZW4YBCABKAkSIQoFbGV2ZWwYBSABKA4yEi5jcmR0bWVzaC52MS5MZXZlbBIwCg1sZXZlbF9vcHRpb25zGAYgASgLMhkuY3JkdG1lc2gudjEuTGV2ZWxPcHRpb25zEhEKCXRlbXBsYXRlcxgHIAMoCRINCgVhZnRlchgIIAMoCRITCgt3aXRoX3Rva2VucxgJIAEoCCJmChFMaXN0U3RhdGVSZXNwb25zZRIoCgdlbnRyaWVzGAEgAygLMhcuY3JkdG1lc2gudjEuU3RhdGVFbnRyeRIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkSDgoGdG9rZW5zGAMgAygJIu0DCg1TZWxlY3RSZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCRINCgV0YWJsZRgCIAEoCRItCgpjb25kaXRpb25zGAMgAygLMhkuY3JkdG1lc2gudjEuUm93Q29uZGl0aW9uEiQKBW9yZGVyGAQgAygLMhUuY3JkdG1lc2gudjEuUm93T3JkZXISEgoFbGltaXQYBSABKA1IAIgBARISCgpwYWdlX3Rva2VuGAYgASgJEjgKB2Zvcm1hdHMYByADKAsyJy5jcmR0bWVzaC52MS5TZWxlY3RSZXF1ZXN0LkZvcm1hdHNFbnRyeRINCgVrbm93bhgIIAMoCRISCgpvbmx5X2NvdW50GAkgASgIEhIKCm90aGVyX3RoYW4YCiABKAkSIQoFbGV2ZWwYCyABKA4yEi5jcmR0bWVzaC52MS5MZXZlbBIwCg1sZXZlbF9vcHRpb25zGAwgASgLMhkuY3JkdG1lc2gudjEuTGV2ZWxPcHRpb25zEg0KBWFmdGVyGA0gAygJEhMKC3dpdGhfdG9rZW5zGA4gASgIEgwKBGtleXMYDyADKAkSDgoGb2Zmc2V0GBAgASgNGi4KDEZvcm1hdHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBQggKBl9saW1pdCJRCgxSb3dDb25kaXRpb24SDQoFZmllbGQYASABKAkSEAoIb3BlcmF0b3IYAiABKAkSIAoFdmFsdWUYAyABKAsyES5jcmR0bWVzaC52MS5EYXRhIi0KCFJvd09yZGVyEg0KBWZpZWxkGAEgASgJEhIKCmRlc2NlbmRpbmcYAiABKAgiZwoOU2VsZWN0UmVzcG9uc2USDAoEcm93cxgBIAEoCRIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkSDwoHdmVyc2lvbhgDIAEoCRINCgVjb3VudBgEIAEoBBIOCgZ0b2tlbnMYBSADKAkiIwoRTGlzdFRhYmxlc1JlcXVlc3QSDgoGc3lzdGVtGAEgASgJIjwKEkxpc3RUYWJsZXNSZXNwb25zZRImCgZ0YWJsZXMYASADKAsyFi5jcmR0bWVzaC52MS5UYWJsZUluZm8iOgoJVGFibGVJbmZvEgwKBG5hbWUYASABKAkSDAoEcm93cxgCIAEoBBIRCglrZXlfZmllbGQYAyABKAkiUwoKU3RhdGVFbnRyeRIiCgNrZXkYASABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRIhCgV2YWx1ZRgCIAEoCzISLmNyZHRtZXNoLnYxLlZhbHVlIlwKC0VudHJ5VXBkYXRlEiIKA2tleRgBIAEoCzIVLmNyZHRtZXNoLnYxLlN0YXRlS2V5EikKCW11dGF0aW9ucxgCIAEoCzIWLmNyZHRtZXNoLnYxLk11dGF0aW9ucyLGAgoSVXBkYXRlU3RhdGVSZXF1ZXN0EiIKA2tleRgBIAEoCzIVLmNyZHRtZXNoLnYxLlN0YXRlS2V5EikKCW11dGF0aW9ucxgCIAEoCzIWLmNyZHRtZXNoLnYxLk11dGF0aW9ucxIhCgVsZXZlbBgDIAEoDjISLmNyZHRtZXNoLnYxLkxldmVsEjAKDWxldmVsX29wdGlvbnMYBCABKAsyGS5jcmR0bWVzaC52MS5MZXZlbE9wdGlvbnMSKAoGb3RoZXJzGAUgAygLMhguY3JkdG1lc2gudjEuRW50cnlVcGRhdGUSFAoMb3BlcmF0aW9uX2lkGAYgASgJEhMKBnR0bF9tcxgHIAEoBEgAiAEBEhUKDXdpdGhvdXRfdG9rZW4YCCABKAgSFQoNd2l0aG91dF92YWx1ZRgJIAEoCEIJCgdfdHRsX21zIoIBChNVcGRhdGVTdGF0ZVJlc3BvbnNlEg8KB2NoYW5nZWQYASABKAgSIQoFdmFsdWUYAiABKAsyEi5jcmR0bWVzaC52MS5WYWx1ZRIoCgxvdGhlcl92YWx1ZXMYAyADKAsyEi5jcmR0bWVzaC52MS5WYWx1ZRINCgV0b2tlbhgEIAEoCSLkAQoRVXBkYXRlTWFueVJlcXVlc3QSDgoGc3lzdGVtGAEgASgJEicKB3VwZGF0ZXMYAiADKAsyFi5jcmR0bWVzaC52MS5LZXlVcGRhdGUSIQoFbGV2ZWwYAyABKA4yEi5jcmR0bWVzaC52MS5MZXZlbBIwCg1sZXZlbF9vcHRpb25zGAQgASgLMhkuY3JkdG1lc2gudjEuTGV2ZWxPcHRpb25zEhUKDXdpdGhvdXRfdG9rZW4YBSABKAgSKgoHZm9ybWF0cxgGIAEoCzIZLmNyZHRtZXNoLnYxLlRhYmxlRm9ybWF0cyKYAQoMVGFibGVGb3JtYXRzEg0KBXRhYmxlGAEgASgJEjUKBmZpZWxkcxgCIAMoCzIlLmNyZHRtZXNoLnYxLlRhYmxlRm9ybWF0cy5GaWVsZHNFbnRyeRITCgtpc19jb21wbGV0ZRgDIAEoCBotCgtGaWVsZHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIlEKCUtleVVwZGF0ZRILCgNrZXkYASABKAkSDAoEdHlwZRgCIAEoCRIpCgltdXRhdGlvbnMYAyABKAsyFi5jcmR0bWVzaC52MS5NdXRhdGlvbnMiUAoSVXBkYXRlTWFueVJlc3BvbnNlEioKB3Jlc3VsdHMYASADKAsyGS5jcmR0bWVzaC52MS5VcGRhdGVSZXN1bHQSDgoGdG9rZW5zGAIgAygJIo4BCgxVcGRhdGVSZXN1bHQSDwoHY2hhbmdlZBgBIAEoCBIkCgRjb2RlGAIgASgOMhYuY3JkdG1lc2gudjEuRXJyb3JDb2RlEiUKB291dGNvbWUYAyABKA4yFC5jcmR0bWVzaC52MS5PdXRjb21lEg8KB21lc3NhZ2UYBCABKAkSDwoHcmVmdXNhbBgFIAEoCSKkAQoSRGVsZXRlU3RhdGVSZXF1ZXN0EiIKA2tleRgBIAEoCzIVLmNyZHRtZXNoLnYxLlN0YXRlS2V5EiEKBWxldmVsGAIgASgOMhIuY3JkdG1lc2gudjEuTGV2ZWwSMAoNbGV2ZWxfb3B0aW9ucxgDIAEoCzIZLmNyZHRtZXNoLnYxLkxldmVsT3B0aW9ucxIVCg13aXRob3V0X3Rva2VuGAQgASgIIjMKE0RlbGV0ZVN0YXRlUmVzcG9uc2USDQoFZm91bmQYASABKAgSDQoFdG9rZW4YAiABKAkizgEKFENvbXBhcmVBbmRTZXRSZXF1ZXN0EiIKA2tleRgBIAEoCzIVLmNyZHRtZXNoLnYxLlN0YXRlS2V5EiMKCGV4cGVjdGVkGAIgASgLMhEuY3JkdG1lc2gudjEuRGF0YRIgCgV2YWx1ZRgDIAEoCzIRLmNyZHRtZXNoLnYxLkRhdGESEwoGdHRsX21zGAQgASgESACIAQESFAoMb3BlcmF0aW9uX2lkGAUgASgJEhUKDXdpdGhvdXRfdG9rZW4YBiABKAhCCQoHX3R0bF9tcyKgAQoLU3dhcFJlcXVlc3QSIgoDa2V5GAEgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSIAoFdmFsdWUYAiABKAsyES5jcmR0bWVzaC52MS5EYXRhEhMKBnR0bF9tcxgDIAEoBEgAiAEBEhQKDG9wZXJhdGlvbl9pZBgEIAEoCRIVCg13aXRob3V0X3Rva2VuGAUgASgIQgkKB190dGxfbXMihgEKDFN3YXBSZXNwb25zZRIPCgdhcHBsaWVkGAEgASgIEiAKBXZhbHVlGAIgASgLMhEuY3JkdG1lc2gudjEuRGF0YRIjCghwcmV2aW91cxgDIAEoCzIRLmNyZHRtZXNoLnYxLkRhdGESDwoHdmVyc2lvbhgEIAEoBBINCgV0b2tlbhgFIAEoCSJxChBBd2FpdExvY2tSZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCRIMCgRuYW1lGAIgASgJEg4KBmhvbGRlchgDIAEoCRIOCgZ0aWNrZXQYBCABKAkSDwoHd2FpdF9tcxgFIAEoDRIOCgZ0dGxfbXMYBiABKAQiTwoRQXdhaXRMb2NrUmVzcG9uc2USKgoHYXR0ZW1wdBgBIAEoCzIZLmNyZHRtZXNoLnYxLlN3YXBSZXNwb25zZRIOCgZ0aWNrZXQYAiABKAkixgEKEVdhdGNoU3RhdGVSZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCRINCgNrZXkYAiABKAlIABIQCgZwcmVmaXgYAyABKAlIABIMCgR0eXBlGAQgASgJEhgKC2ludGVydmFsX21zGAUgASgNSAGIAQESFAoMcmVzdW1lX3Rva2VuGAYgASgJEg4KBmxhdGVzdBgHIAEoCBIVCg13aG9sZV91cGRhdGVzGAggASgIQgsKCXNlbGVjdGlvbkIOCgxfaW50ZXJ2YWxfbXMiyAEKEldhdGNoU3RhdGVSZXNwb25zZRI0Cg9zbmFwc2hvdF9iZWdpbnMYASABKA4yGy5jcmR0bWVzaC52MS5TbmFwc2hvdFJlYXNvbhIpCgdjaGFuZ2VzGAIgAygLMhguY3JkdG1lc2gudjEuU3RhdGVDaGFuZ2USGQoRc25hcHNob3RfY29tcGxldGUYAyABKAgSFAoMcmVzdW1lX3Rva2VuGAQgASgJEhEKCWNvbnRpbnVlcxgGIAEoCEoECAUQBlIHd2FybmluZyLsAgoLU3RhdGVDaGFuZ2USKwoEa2luZBgBIAEoDjIdLmNyZHRtZXNoLnYxLlN0YXRlQ2hhbmdlLktpbmQSIgoDa2V5GAIgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSIQoFdmFsdWUYAyABKAsyEi5jcmR0bWVzaC52MS5WYWx1ZRIlCglvbGRfdmFsdWUYBCABKAsyEi5jcmR0bWVzaC52MS5WYWx1ZRInCgNzZXQYBSABKAsyGi5jcmR0bWVzaC52MS5TZXREaWZmZXJlbmNlEicKA21hcBgGIAEoCzIaLmNyZHRtZXNoLnYxLk1hcERpZmZlcmVuY2USDgoGbGFnZ2VkGAcgASgIEg8KB2V4cGlyZWQYCCABKAgiTwoES2luZBIUChBLSU5EX1VOU1BFQ0lGSUVEEAASCwoHUFJFU0VOVBABEgoKBkFCU0VOVBACEgsKB0NIQU5HRUQQAxILCgdERUxFVEVEEAQiVQoNU2V0RGlmZmVyZW5jZRIgCgVhZGRlZBgBIAMoCzIRLmNyZHRtZXNoLnYxLkRhdGESIgoHcmVtb3ZlZBgCIAMoCzIRLmNyZHRtZXNoLnYxLkRhdGEiOQoNTWFwRGlmZmVyZW5jZRIoCgRrZXlzGAEgAygLMhouY3JkdG1lc2gudjEuS2V5RGlmZmVyZW5jZSJoCg1LZXlEaWZmZXJlbmNlEgsKA2tleRgBIAEoCRIkCglvbGRfdmFsdWUYAiABKAsyES5jcmR0bWVzaC52MS5EYXRhEiQKCW5ld192YWx1ZRgDIAEoCzIRLmNyZHRtZXNoLnYxLkRhdGEiKQoRRmx1c2hXYXRjaFJlcXVlc3QSFAoMcmVzdW1lX3Rva2VuGAEgASgJIjUKEkZsdXNoV2F0Y2hSZXNwb25zZRINCgVmb3VuZBgBIAEoCBIQCghtZXNzYWdlcxgCIAEoBCqEAQoOU25hcHNob3RSZWFzb24SEQoNU05BUFNIT1RfTk9ORRAAEhIKDlNOQVBTSE9UX0ZJUlNUEAESFwoTU05BUFNIT1RfT1RIRVJfTk9ERRACEhQKEFNOQVBTSE9UX0VYUElSRUQQAxIcChhTTkFQU0hPVF9PVEhFUl9TRUxFQ1RJT04QBDLEBwoFU3RhdGUSQgoDR2V0EhwuY3JkdG1lc2gudjEuR2V0U3RhdGVSZXF1ZXN0Gh0uY3JkdG1lc2gudjEuR2V0U3RhdGVSZXNwb25zZRJFCgRMaXN0Eh0uY3JkdG1lc2gudjEuTGlzdFN0YXRlUmVxdWVzdBoeLmNyZHRtZXNoLnYxLkxpc3RTdGF0ZVJlc3BvbnNlEkEKBlNlbGVjdBIaLmNyZHRtZXNoLnYxLlNlbGVjdFJlcXVlc3QaGy5jcmR0bWVzaC52MS5TZWxlY3RSZXNwb25zZRJGCgtBd2FpdFNlbGVjdBIaLmNyZHRtZXNoLnYxLlNlbGVjdFJlcXVlc3QaGy5jcmR0bWVzaC52MS5TZWxlY3RSZXNwb25zZRJJCgZUYWJsZXMSHi5jcmR0bWVzaC52MS5MaXN0VGFibGVzUmVxdWVzdBofLmNyZHRtZXNoLnYxLkxpc3RUYWJsZXNSZXNwb25zZRJLCgZVcGRhdGUSHy5jcmR0bWVzaC52MS5VcGRhdGVTdGF0ZVJlcXVlc3QaIC5jcmR0bWVzaC52MS5VcGRhdGVTdGF0ZVJlc3BvbnNlEk0KClVwZGF0ZU1hbnkSHi5jcmR0bWVzaC52MS5VcGRhdGVNYW55UmVxdWVzdBofLmNyZHRtZXNoLnYxLlVwZGF0ZU1hbnlSZXNwb25zZRJLCgZEZWxldGUSHy5jcmR0bWVzaC52MS5EZWxldGVTdGF0ZVJlcXVlc3QaIC5jcmR0bWVzaC52MS5EZWxldGVTdGF0ZVJlc3BvbnNlEk0KDUNvbXBhcmVBbmRTZXQSIS5jcmR0bWVzaC52MS5Db21wYXJlQW5kU2V0UmVxdWVzdBoZLmNyZHRtZXNoLnYxLlN3YXBSZXNwb25zZRI7CgRTd2FwEhguY3JkdG1lc2gudjEuU3dhcFJlcXVlc3QaGS5jcmR0bWVzaC52MS5Td2FwUmVzcG9uc2USSgoJQXdhaXRMb2NrEh0uY3JkdG1lc2gudjEuQXdhaXRMb2NrUmVxdWVzdBoeLmNyZHRtZXNoLnYxLkF3YWl0TG9ja1Jlc3BvbnNlEkoKBVdhdGNoEh4uY3JkdG1lc2gudjEuV2F0Y2hTdGF0ZVJlcXVlc3QaHy5jcmR0bWVzaC52MS5XYXRjaFN0YXRlUmVzcG9uc2UwARJNCgpGbHVzaFdhdGNoEh4uY3JkdG1lc2gudjEuRmx1c2hXYXRjaFJlcXVlc3QaHy5jcmR0bWVzaC52MS5GbHVzaFdhdGNoUmVzcG9uc2ViBnByb3RvMw", [file_crdtmesh_v1_values]);
 
 /**
  * All three fields identify an entry, because the same key may exist with two types.
@@ -346,6 +346,13 @@ export type SelectRequest = Message<"crdtmesh.v1.SelectRequest"> & {
    * @generated from field: repeated string keys = 15;
    */
   keys: string[];
+
+  /**
+   * Skip this many rows before the first page. An ordered or live result can thus be a later part of a large one.
+   *
+   * @generated from field: uint32 offset = 16;
+   */
+  offset: number;
 };
 
 /**
@@ -452,6 +459,71 @@ export const SelectResponseSchema: GenMessage<SelectResponse> = /*@__PURE__*/
   messageDesc(file_crdtmesh_v1_state, 8);
 
 /**
+ * @generated from message crdtmesh.v1.ListTablesRequest
+ */
+export type ListTablesRequest = Message<"crdtmesh.v1.ListTablesRequest"> & {
+  /**
+   * @generated from field: string system = 1;
+   */
+  system: string;
+};
+
+/**
+ * Describes the message crdtmesh.v1.ListTablesRequest.
+ * Use `create(ListTablesRequestSchema)` to create a new message.
+ */
+export const ListTablesRequestSchema: GenMessage<ListTablesRequest> = /*@__PURE__*/
+  messageDesc(file_crdtmesh_v1_state, 9);
+
+/**
+ * @generated from message crdtmesh.v1.ListTablesResponse
+ */
+export type ListTablesResponse = Message<"crdtmesh.v1.ListTablesResponse"> & {
+  /**
+   * In the order of their names.
+   *
+   * @generated from field: repeated crdtmesh.v1.TableInfo tables = 1;
+   */
+  tables: TableInfo[];
+};
+
+/**
+ * Describes the message crdtmesh.v1.ListTablesResponse.
+ * Use `create(ListTablesResponseSchema)` to create a new message.
+ */
+export const ListTablesResponseSchema: GenMessage<ListTablesResponse> = /*@__PURE__*/
+  messageDesc(file_crdtmesh_v1_state, 10);
+
+/**
+ * @generated from message crdtmesh.v1.TableInfo
+ */
+export type TableInfo = Message<"crdtmesh.v1.TableInfo"> & {
+  /**
+   * @generated from field: string name = 1;
+   */
+  name: string;
+
+  /**
+   * @generated from field: uint64 rows = 2;
+   */
+  rows: bigint;
+
+  /**
+   * The field that holds the key in a sample of the rows; empty if none does.
+   *
+   * @generated from field: string key_field = 3;
+   */
+  keyField: string;
+};
+
+/**
+ * Describes the message crdtmesh.v1.TableInfo.
+ * Use `create(TableInfoSchema)` to create a new message.
+ */
+export const TableInfoSchema: GenMessage<TableInfo> = /*@__PURE__*/
+  messageDesc(file_crdtmesh_v1_state, 11);
+
+/**
  * @generated from message crdtmesh.v1.StateEntry
  */
 export type StateEntry = Message<"crdtmesh.v1.StateEntry"> & {
@@ -471,7 +543,7 @@ export type StateEntry = Message<"crdtmesh.v1.StateEntry"> & {
  * Use `create(StateEntrySchema)` to create a new message.
  */
 export const StateEntrySchema: GenMessage<StateEntry> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 9);
+  messageDesc(file_crdtmesh_v1_state, 12);
 
 /**
  * @generated from message crdtmesh.v1.EntryUpdate
@@ -493,7 +565,7 @@ export type EntryUpdate = Message<"crdtmesh.v1.EntryUpdate"> & {
  * Use `create(EntryUpdateSchema)` to create a new message.
  */
 export const EntryUpdateSchema: GenMessage<EntryUpdate> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 10);
+  messageDesc(file_crdtmesh_v1_state, 13);
 
 /**
  * @generated from message crdtmesh.v1.UpdateStateRequest
@@ -567,7 +639,7 @@ export type UpdateStateRequest = Message<"crdtmesh.v1.UpdateStateRequest"> & {
  * Use `create(UpdateStateRequestSchema)` to create a new message.
  */
 export const UpdateStateRequestSchema: GenMessage<UpdateStateRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 11);
+  messageDesc(file_crdtmesh_v1_state, 14);
 
 /**
  * @generated from message crdtmesh.v1.UpdateStateResponse
@@ -607,7 +679,7 @@ export type UpdateStateResponse = Message<"crdtmesh.v1.UpdateStateResponse"> & {
  * Use `create(UpdateStateResponseSchema)` to create a new message.
  */
 export const UpdateStateResponseSchema: GenMessage<UpdateStateResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 12);
+  messageDesc(file_crdtmesh_v1_state, 15);
 
 /**
  * @generated from message crdtmesh.v1.UpdateManyRequest
@@ -655,7 +727,7 @@ export type UpdateManyRequest = Message<"crdtmesh.v1.UpdateManyRequest"> & {
  * Use `create(UpdateManyRequestSchema)` to create a new message.
  */
 export const UpdateManyRequestSchema: GenMessage<UpdateManyRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 13);
+  messageDesc(file_crdtmesh_v1_state, 16);
 
 /**
  * What a writer knows about the fields of a table. The cluster stores it, so that all readers compare decimals and
@@ -690,7 +762,7 @@ export type TableFormats = Message<"crdtmesh.v1.TableFormats"> & {
  * Use `create(TableFormatsSchema)` to create a new message.
  */
 export const TableFormatsSchema: GenMessage<TableFormats> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 14);
+  messageDesc(file_crdtmesh_v1_state, 17);
 
 /**
  * @generated from message crdtmesh.v1.KeyUpdate
@@ -719,7 +791,7 @@ export type KeyUpdate = Message<"crdtmesh.v1.KeyUpdate"> & {
  * Use `create(KeyUpdateSchema)` to create a new message.
  */
 export const KeyUpdateSchema: GenMessage<KeyUpdate> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 15);
+  messageDesc(file_crdtmesh_v1_state, 18);
 
 /**
  * @generated from message crdtmesh.v1.UpdateManyResponse
@@ -745,7 +817,7 @@ export type UpdateManyResponse = Message<"crdtmesh.v1.UpdateManyResponse"> & {
  * Use `create(UpdateManyResponseSchema)` to create a new message.
  */
 export const UpdateManyResponseSchema: GenMessage<UpdateManyResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 16);
+  messageDesc(file_crdtmesh_v1_state, 19);
 
 /**
  * @generated from message crdtmesh.v1.UpdateResult
@@ -788,7 +860,7 @@ export type UpdateResult = Message<"crdtmesh.v1.UpdateResult"> & {
  * Use `create(UpdateResultSchema)` to create a new message.
  */
 export const UpdateResultSchema: GenMessage<UpdateResult> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 17);
+  messageDesc(file_crdtmesh_v1_state, 20);
 
 /**
  * @generated from message crdtmesh.v1.DeleteStateRequest
@@ -824,7 +896,7 @@ export type DeleteStateRequest = Message<"crdtmesh.v1.DeleteStateRequest"> & {
  * Use `create(DeleteStateRequestSchema)` to create a new message.
  */
 export const DeleteStateRequestSchema: GenMessage<DeleteStateRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 18);
+  messageDesc(file_crdtmesh_v1_state, 21);
 
 /**
  * @generated from message crdtmesh.v1.DeleteStateResponse
@@ -850,7 +922,7 @@ export type DeleteStateResponse = Message<"crdtmesh.v1.DeleteStateResponse"> & {
  * Use `create(DeleteStateResponseSchema)` to create a new message.
  */
 export const DeleteStateResponseSchema: GenMessage<DeleteStateResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 19);
+  messageDesc(file_crdtmesh_v1_state, 22);
 
 /**
  * @generated from message crdtmesh.v1.CompareAndSetRequest
@@ -907,7 +979,7 @@ export type CompareAndSetRequest = Message<"crdtmesh.v1.CompareAndSetRequest"> &
  * Use `create(CompareAndSetRequestSchema)` to create a new message.
  */
 export const CompareAndSetRequestSchema: GenMessage<CompareAndSetRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 20);
+  messageDesc(file_crdtmesh_v1_state, 23);
 
 /**
  * @generated from message crdtmesh.v1.SwapRequest
@@ -946,7 +1018,7 @@ export type SwapRequest = Message<"crdtmesh.v1.SwapRequest"> & {
  * Use `create(SwapRequestSchema)` to create a new message.
  */
 export const SwapRequestSchema: GenMessage<SwapRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 21);
+  messageDesc(file_crdtmesh_v1_state, 24);
 
 /**
  * @generated from message crdtmesh.v1.SwapResponse
@@ -993,7 +1065,7 @@ export type SwapResponse = Message<"crdtmesh.v1.SwapResponse"> & {
  * Use `create(SwapResponseSchema)` to create a new message.
  */
 export const SwapResponseSchema: GenMessage<SwapResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 22);
+  messageDesc(file_crdtmesh_v1_state, 25);
 
 /**
  * @generated from message crdtmesh.v1.AwaitLockRequest
@@ -1045,7 +1117,7 @@ export type AwaitLockRequest = Message<"crdtmesh.v1.AwaitLockRequest"> & {
  * Use `create(AwaitLockRequestSchema)` to create a new message.
  */
 export const AwaitLockRequestSchema: GenMessage<AwaitLockRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 23);
+  messageDesc(file_crdtmesh_v1_state, 26);
 
 /**
  * @generated from message crdtmesh.v1.AwaitLockResponse
@@ -1071,7 +1143,7 @@ export type AwaitLockResponse = Message<"crdtmesh.v1.AwaitLockResponse"> & {
  * Use `create(AwaitLockResponseSchema)` to create a new message.
  */
 export const AwaitLockResponseSchema: GenMessage<AwaitLockResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 24);
+  messageDesc(file_crdtmesh_v1_state, 27);
 
 /**
  * @generated from message crdtmesh.v1.WatchStateRequest
@@ -1142,7 +1214,7 @@ export type WatchStateRequest = Message<"crdtmesh.v1.WatchStateRequest"> & {
  * Use `create(WatchStateRequestSchema)` to create a new message.
  */
 export const WatchStateRequestSchema: GenMessage<WatchStateRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 25);
+  messageDesc(file_crdtmesh_v1_state, 28);
 
 /**
  * @generated from message crdtmesh.v1.WatchStateResponse
@@ -1186,7 +1258,7 @@ export type WatchStateResponse = Message<"crdtmesh.v1.WatchStateResponse"> & {
  * Use `create(WatchStateResponseSchema)` to create a new message.
  */
 export const WatchStateResponseSchema: GenMessage<WatchStateResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 26);
+  messageDesc(file_crdtmesh_v1_state, 29);
 
 /**
  * @generated from message crdtmesh.v1.StateChange
@@ -1250,7 +1322,7 @@ export type StateChange = Message<"crdtmesh.v1.StateChange"> & {
  * Use `create(StateChangeSchema)` to create a new message.
  */
 export const StateChangeSchema: GenMessage<StateChange> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 27);
+  messageDesc(file_crdtmesh_v1_state, 30);
 
 /**
  * @generated from enum crdtmesh.v1.StateChange.Kind
@@ -1290,7 +1362,7 @@ export enum StateChange_Kind {
  * Describes the enum crdtmesh.v1.StateChange.Kind.
  */
 export const StateChange_KindSchema: GenEnum<StateChange_Kind> = /*@__PURE__*/
-  enumDesc(file_crdtmesh_v1_state, 27, 0);
+  enumDesc(file_crdtmesh_v1_state, 30, 0);
 
 /**
  * @generated from message crdtmesh.v1.SetDifference
@@ -1312,7 +1384,7 @@ export type SetDifference = Message<"crdtmesh.v1.SetDifference"> & {
  * Use `create(SetDifferenceSchema)` to create a new message.
  */
 export const SetDifferenceSchema: GenMessage<SetDifference> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 28);
+  messageDesc(file_crdtmesh_v1_state, 31);
 
 /**
  * @generated from message crdtmesh.v1.MapDifference
@@ -1329,7 +1401,7 @@ export type MapDifference = Message<"crdtmesh.v1.MapDifference"> & {
  * Use `create(MapDifferenceSchema)` to create a new message.
  */
 export const MapDifferenceSchema: GenMessage<MapDifference> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 29);
+  messageDesc(file_crdtmesh_v1_state, 32);
 
 /**
  * @generated from message crdtmesh.v1.KeyDifference
@@ -1360,7 +1432,7 @@ export type KeyDifference = Message<"crdtmesh.v1.KeyDifference"> & {
  * Use `create(KeyDifferenceSchema)` to create a new message.
  */
 export const KeyDifferenceSchema: GenMessage<KeyDifference> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 30);
+  messageDesc(file_crdtmesh_v1_state, 33);
 
 /**
  * @generated from message crdtmesh.v1.FlushWatchRequest
@@ -1379,7 +1451,7 @@ export type FlushWatchRequest = Message<"crdtmesh.v1.FlushWatchRequest"> & {
  * Use `create(FlushWatchRequestSchema)` to create a new message.
  */
 export const FlushWatchRequestSchema: GenMessage<FlushWatchRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 31);
+  messageDesc(file_crdtmesh_v1_state, 34);
 
 /**
  * @generated from message crdtmesh.v1.FlushWatchResponse
@@ -1405,7 +1477,7 @@ export type FlushWatchResponse = Message<"crdtmesh.v1.FlushWatchResponse"> & {
  * Use `create(FlushWatchResponseSchema)` to create a new message.
  */
 export const FlushWatchResponseSchema: GenMessage<FlushWatchResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_state, 32);
+  messageDesc(file_crdtmesh_v1_state, 35);
 
 /**
  * Why a snapshot begins.
@@ -1497,6 +1569,16 @@ export const State: GenService<{
     methodKind: "unary";
     input: typeof SelectRequestSchema;
     output: typeof SelectResponseSchema;
+  },
+  /**
+   * Lists the tables of a system that have rows at this node. It counts their keys, and builds no index.
+   *
+   * @generated from rpc crdtmesh.v1.State.Tables
+   */
+  tables: {
+    methodKind: "unary";
+    input: typeof ListTablesRequestSchema;
+    output: typeof ListTablesResponseSchema;
   },
   /**
    * Applies operations to one entry, or to several entries of one shard, atomically on every node. If the level is not

@@ -14,7 +14,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file crdtmesh/v1/streams.proto.
  */
 export const file_crdtmesh_v1_streams: GenFile = /*@__PURE__*/
-  fileDesc("ChljcmR0bWVzaC92MS9zdHJlYW1zLnByb3RvEgtjcmR0bWVzaC52MSJ1CgxTdHJlYW1SZWNvcmQSIAoFdmFsdWUYASABKAsyES5jcmR0bWVzaC52MS5EYXRhEgsKA2tleRgCIAEoCRISCgVhdF9tcxgDIAEoEkgAiAEBEgwKBG5vZGUYBCABKAkSCgoCaWQYBSABKAlCCAoGX2F0X21zItoBCg1BcHBlbmRSZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCRIMCgRuYW1lGAIgASgJEioKB3JlY29yZHMYAyADKAsyGS5jcmR0bWVzaC52MS5TdHJlYW1SZWNvcmQSFAoMcmV0ZW50aW9uX21zGAQgASgEEiEKBWxldmVsGAUgASgOMhIuY3JkdG1lc2gudjEuTGV2ZWwSMAoNbGV2ZWxfb3B0aW9ucxgGIAEoCzIZLmNyZHRtZXNoLnYxLkxldmVsT3B0aW9ucxIUCgxvcGVyYXRpb25faWQYByABKAkiIgoOQXBwZW5kUmVzcG9uc2USEAoIYXBwZW5kZWQYASABKAgitQEKEVJlYWRTdHJlYW1SZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCRIMCgRuYW1lGAIgASgJEhAKA2tleRgDIAEoCUgAiAEBEhUKCHNpbmNlX21zGAQgASgSSAGIAQESFQoIdW50aWxfbXMYBSABKBJIAogBARIMCgRsYXN0GAYgASgNEhIKCnBhZ2VfdG9rZW4YByABKAlCBgoEX2tleUILCglfc2luY2VfbXNCCwoJX3VudGlsX21zIlkKElJlYWRTdHJlYW1SZXNwb25zZRIqCgdyZWNvcmRzGAEgAygLMhkuY3JkdG1lc2gudjEuU3RyZWFtUmVjb3JkEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSI9Cg1Gb2xsb3dSZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCRIMCgRuYW1lGAIgASgJEg4KBmN1cnNvchgDIAEoCSJaCgtTdHJlYW1CYXRjaBIqCgdyZWNvcmRzGAEgAygLMhkuY3JkdG1lc2gudjEuU3RyZWFtUmVjb3JkEg8KB21pc3NpbmcYAiABKAQSDgoGY3Vyc29yGAMgASgJIsoBCgtUcmltUmVxdWVzdBIOCgZzeXN0ZW0YASABKAkSDAoEbmFtZRgCIAEoCRIWCgliZWZvcmVfbXMYAyABKBJIAIgBARIhCgVsZXZlbBgEIAEoDjISLmNyZHRtZXNoLnYxLkxldmVsEjAKDWxldmVsX29wdGlvbnMYBSABKAsyGS5jcmR0bWVzaC52MS5MZXZlbE9wdGlvbnMSFQoIYWZ0ZXJfbXMYBiABKBJIAYgBAUIMCgpfYmVmb3JlX21zQgsKCV9hZnRlcl9tcyIfCgxUcmltUmVzcG9uc2USDwoHcmVtb3ZlZBgBIAEoBDKUAgoHU3RyZWFtcxJBCgZBcHBlbmQSGi5jcmR0bWVzaC52MS5BcHBlbmRSZXF1ZXN0GhsuY3JkdG1lc2gudjEuQXBwZW5kUmVzcG9uc2USRwoEUmVhZBIeLmNyZHRtZXNoLnYxLlJlYWRTdHJlYW1SZXF1ZXN0Gh8uY3JkdG1lc2gudjEuUmVhZFN0cmVhbVJlc3BvbnNlEkAKBkZvbGxvdxIaLmNyZHRtZXNoLnYxLkZvbGxvd1JlcXVlc3QaGC5jcmR0bWVzaC52MS5TdHJlYW1CYXRjaDABEjsKBFRyaW0SGC5jcmR0bWVzaC52MS5UcmltUmVxdWVzdBoZLmNyZHRtZXNoLnYxLlRyaW1SZXNwb25zZWIGcHJvdG8z", [file_crdtmesh_v1_values]);
+  fileDesc("ChljcmR0bWVzaC92MS9zdHJlYW1zLnByb3RvEgtjcmR0bWVzaC52MSJ1CgxTdHJlYW1SZWNvcmQSIAoFdmFsdWUYASABKAsyES5jcmR0bWVzaC52MS5EYXRhEgsKA2tleRgCIAEoCRISCgVhdF9tcxgDIAEoEkgAiAEBEgwKBG5vZGUYBCABKAkSCgoCaWQYBSABKAlCCAoGX2F0X21zItoBCg1BcHBlbmRSZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCRIMCgRuYW1lGAIgASgJEioKB3JlY29yZHMYAyADKAsyGS5jcmR0bWVzaC52MS5TdHJlYW1SZWNvcmQSFAoMcmV0ZW50aW9uX21zGAQgASgEEiEKBWxldmVsGAUgASgOMhIuY3JkdG1lc2gudjEuTGV2ZWwSMAoNbGV2ZWxfb3B0aW9ucxgGIAEoCzIZLmNyZHRtZXNoLnYxLkxldmVsT3B0aW9ucxIUCgxvcGVyYXRpb25faWQYByABKAkiIgoOQXBwZW5kUmVzcG9uc2USEAoIYXBwZW5kZWQYASABKAgitQEKEVJlYWRTdHJlYW1SZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCRIMCgRuYW1lGAIgASgJEhAKA2tleRgDIAEoCUgAiAEBEhUKCHNpbmNlX21zGAQgASgSSAGIAQESFQoIdW50aWxfbXMYBSABKBJIAogBARIMCgRsYXN0GAYgASgNEhIKCnBhZ2VfdG9rZW4YByABKAlCBgoEX2tleUILCglfc2luY2VfbXNCCwoJX3VudGlsX21zIlkKElJlYWRTdHJlYW1SZXNwb25zZRIqCgdyZWNvcmRzGAEgAygLMhkuY3JkdG1lc2gudjEuU3RyZWFtUmVjb3JkEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSI9Cg1Gb2xsb3dSZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCRIMCgRuYW1lGAIgASgJEg4KBmN1cnNvchgDIAEoCSJaCgtTdHJlYW1CYXRjaBIqCgdyZWNvcmRzGAEgAygLMhkuY3JkdG1lc2gudjEuU3RyZWFtUmVjb3JkEg8KB21pc3NpbmcYAiABKAQSDgoGY3Vyc29yGAMgASgJIsoBCgtUcmltUmVxdWVzdBIOCgZzeXN0ZW0YASABKAkSDAoEbmFtZRgCIAEoCRIWCgliZWZvcmVfbXMYAyABKBJIAIgBARIhCgVsZXZlbBgEIAEoDjISLmNyZHRtZXNoLnYxLkxldmVsEjAKDWxldmVsX29wdGlvbnMYBSABKAsyGS5jcmR0bWVzaC52MS5MZXZlbE9wdGlvbnMSFQoIYWZ0ZXJfbXMYBiABKBJIAYgBAUIMCgpfYmVmb3JlX21zQgsKCV9hZnRlcl9tcyIfCgxUcmltUmVzcG9uc2USDwoHcmVtb3ZlZBgBIAEoBCIkChJMaXN0U3RyZWFtc1JlcXVlc3QSDgoGc3lzdGVtGAEgASgJIj8KE0xpc3RTdHJlYW1zUmVzcG9uc2USKAoHc3RyZWFtcxgBIAMoCzIXLmNyZHRtZXNoLnYxLlN0cmVhbUluZm8iOgoKU3RyZWFtSW5mbxIMCgRuYW1lGAEgASgJEg8KB3JlY29yZHMYAiABKAQSDQoFYnl0ZXMYAyABKAQy3wIKB1N0cmVhbXMSQQoGQXBwZW5kEhouY3JkdG1lc2gudjEuQXBwZW5kUmVxdWVzdBobLmNyZHRtZXNoLnYxLkFwcGVuZFJlc3BvbnNlEkcKBFJlYWQSHi5jcmR0bWVzaC52MS5SZWFkU3RyZWFtUmVxdWVzdBofLmNyZHRtZXNoLnYxLlJlYWRTdHJlYW1SZXNwb25zZRJACgZGb2xsb3cSGi5jcmR0bWVzaC52MS5Gb2xsb3dSZXF1ZXN0GhguY3JkdG1lc2gudjEuU3RyZWFtQmF0Y2gwARI7CgRUcmltEhguY3JkdG1lc2gudjEuVHJpbVJlcXVlc3QaGS5jcmR0bWVzaC52MS5UcmltUmVzcG9uc2USSQoETGlzdBIfLmNyZHRtZXNoLnYxLkxpc3RTdHJlYW1zUmVxdWVzdBogLmNyZHRtZXNoLnYxLkxpc3RTdHJlYW1zUmVzcG9uc2ViBnByb3RvMw", [file_crdtmesh_v1_values]);
 
 /**
  * @generated from message crdtmesh.v1.StreamRecord
@@ -343,6 +343,71 @@ export const TrimResponseSchema: GenMessage<TrimResponse> = /*@__PURE__*/
   messageDesc(file_crdtmesh_v1_streams, 8);
 
 /**
+ * @generated from message crdtmesh.v1.ListStreamsRequest
+ */
+export type ListStreamsRequest = Message<"crdtmesh.v1.ListStreamsRequest"> & {
+  /**
+   * @generated from field: string system = 1;
+   */
+  system: string;
+};
+
+/**
+ * Describes the message crdtmesh.v1.ListStreamsRequest.
+ * Use `create(ListStreamsRequestSchema)` to create a new message.
+ */
+export const ListStreamsRequestSchema: GenMessage<ListStreamsRequest> = /*@__PURE__*/
+  messageDesc(file_crdtmesh_v1_streams, 9);
+
+/**
+ * @generated from message crdtmesh.v1.ListStreamsResponse
+ */
+export type ListStreamsResponse = Message<"crdtmesh.v1.ListStreamsResponse"> & {
+  /**
+   * In the order of their names.
+   *
+   * @generated from field: repeated crdtmesh.v1.StreamInfo streams = 1;
+   */
+  streams: StreamInfo[];
+};
+
+/**
+ * Describes the message crdtmesh.v1.ListStreamsResponse.
+ * Use `create(ListStreamsResponseSchema)` to create a new message.
+ */
+export const ListStreamsResponseSchema: GenMessage<ListStreamsResponse> = /*@__PURE__*/
+  messageDesc(file_crdtmesh_v1_streams, 10);
+
+/**
+ * @generated from message crdtmesh.v1.StreamInfo
+ */
+export type StreamInfo = Message<"crdtmesh.v1.StreamInfo"> & {
+  /**
+   * @generated from field: string name = 1;
+   */
+  name: string;
+
+  /**
+   * @generated from field: uint64 records = 2;
+   */
+  records: bigint;
+
+  /**
+   * As stored, which is what the limit of a stream counts.
+   *
+   * @generated from field: uint64 bytes = 3;
+   */
+  bytes: bigint;
+};
+
+/**
+ * Describes the message crdtmesh.v1.StreamInfo.
+ * Use `create(StreamInfoSchema)` to create a new message.
+ */
+export const StreamInfoSchema: GenMessage<StreamInfo> = /*@__PURE__*/
+  messageDesc(file_crdtmesh_v1_streams, 11);
+
+/**
  * @generated from service crdtmesh.v1.Streams
  */
 export const Streams: GenService<{
@@ -385,6 +450,16 @@ export const Streams: GenService<{
     methodKind: "unary";
     input: typeof TrimRequestSchema;
     output: typeof TrimResponseSchema;
+  },
+  /**
+   * Lists the streams of a system that have records at this node.
+   *
+   * @generated from rpc crdtmesh.v1.Streams.List
+   */
+  list: {
+    methodKind: "unary";
+    input: typeof ListStreamsRequestSchema;
+    output: typeof ListStreamsResponseSchema;
   },
 }> = /*@__PURE__*/
   serviceDesc(file_crdtmesh_v1_streams, 0);
