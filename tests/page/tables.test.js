@@ -1,14 +1,15 @@
-// Tables and streams in the web UI, and the trial's faults that only a browser shows. All cases share one trial.
+// Tables, streams and typed values in the State view. All cases share one node.
 
 import assert from "node:assert/strict";
 import { before, test } from "node:test";
-import { launch, open, start, stop } from "./browser.js";
+import { launch, open, startUp } from "./browser.js";
 import { checkLayout } from "./layout.js";
 
 let address;
 let browser;
 before(async (t) => {
-  [address, browser] = await Promise.all([start(t, "trial", "--no-open", "--port", "0"), launch(t)]);
+  const [node, launched] = await Promise.all([startUp(t, "--name", "south"), launch(t)]);
+  [address, browser] = [`http://${node.http}/mesh/ui/`, launched];
 });
 
 const MARKUP = '<img src=x onerror="document.title=1">';
@@ -107,12 +108,12 @@ test("a table is sorted, filtered, paged, followed and edited", async (t) => {
 });
 
 test("a stream is listed, and its latest records are followed", async (t) => {
-  const page = await open(t, browser, `${address}#state`);
-  await page.getByRole("button", { name: "trees 12 rows" }).waitFor();
-  await checkLayouts(page, "state");
+  await post("streams/farm/soil", { records: Array.from({ length: 6 }, (_, at) => ({ key: "north", value: { moisture: 31.5 - at } })) });
+  const page = await open(t, browser, `${address}#state?system=farm`);
+  await page.getByText("No other entries.").waitFor();
   await press(page, "soil 6 records");
   await page.getByText("The latest 6 records.").waitFor();
-  await post("streams/trial/soil?node=south", { records: [{ key: MARKUP, value: { count: JSON.rawJSON("9007199254740993") } }] });
+  await post("streams/farm/soil", { records: [{ key: MARKUP, value: { count: JSON.rawJSON("9007199254740993") } }] });
   await page.getByText("The latest 7 records.").waitFor();
   assert.deepEqual((await page.locator("tbody tr").first().locator("td").allInnerTexts()).slice(1), [MARKUP, "count: 9007199254740993", "south"]);
   await checkLayouts(page, "stream");
@@ -129,45 +130,9 @@ test("an operation takes digits as a Text's text, and refuses a number that is t
   };
   await set("2024");
   await page.locator(".whole").getByText("2024").waitFor();
-  await page.goto(`${address}#state?system=trial&key=colour`);
+  await post("state/shop/colour", { type: "LWWRegister", operations: [{ name: "set", arguments: ["green"] }] });
+  await page.goto(`${address}#state?system=shop&key=colour`);
   await page.getByRole("heading", { name: "colour" }).waitFor();
   await set("1e400");
   await page.getByText("This number is too large.").waitFor();
-});
-
-test("the trial's page", async (t) => {
-  const page = await open(t, browser, address);
-  const note = (node) => page.getByRole("textbox", { name: `The note, as ${node} has it` });
-  const holds = async (node, text) => page.waitForFunction(([box, wanted]) => box.value.includes(wanted), [await note(node).elementHandle(), text]);
-
-  await t.test("stores an edit once if its response is lost", async () => {
-    await holds("south", "Type here");
-    await page.route("**/note/edit*", async (route) => (await route.fetch(), route.abort()), { times: 1 });
-    await note("south").press("ControlOrMeta+End");
-    await page.keyboard.insertText("hello");
-    await holds("north", "hello");
-    await page.keyboard.insertText("!");
-    await holds("north", "!");
-    assert.match(await note("north").inputValue(), /partition\.\nhello!$/);
-  });
-
-  await t.test("drops a refusal when the seat is freed", async () => {
-    await press(page, "Book the seat at north");
-    await page.getByRole("group", { name: "The seat, as west has it" }).getByText("booked at north").waitFor();
-    await press(page, "Book the seat at west");
-    await page.getByText("Refused:").waitFor();
-    await press(page, "Free the seat at north");
-    await page.getByText("Refused:").waitFor({ state: "detached" });
-  });
-
-  await t.test("reconnects to the next trial at its port, and shows the new endpoints", async () => {
-    const old = await page.locator(".endpoint").allInnerTexts();
-    assert.match(old.join(), /^(127\.0\.0\.1:\d+,?){3}$/);
-    await stop(address);
-    await page.getByText("no connection").waitFor();
-    assert.equal(await start(t, "trial", "--no-open", "--port", new URL(address).port), address);
-    await page.getByText("no connection").waitFor({ state: "detached" });
-    await page.waitForFunction((before) => String([...document.querySelectorAll(".endpoint")].map((each) => each.textContent)) !== before, String(old));
-  });
-  assert.deepEqual(page.faults, []);
 });

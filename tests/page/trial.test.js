@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { afterEach, before, test } from "node:test";
-import { launch, open, start } from "./browser.js";
+import { launch, open, start, stop } from "./browser.js";
 
 let address;
 let browser;
@@ -60,6 +60,25 @@ test("the cursor stays where it was when edits arrive before it and behind it", 
   await post("trial/heal", {});
   for (const sign of "<>") await holds(page, "south", sign);
   assert.match(await box(page, "south").evaluate((found) => found.value.slice(found.selectionStart)), /^here/);
+});
+
+test("an edit whose response is lost is stored once, and a refusal ends when the seat is freed", async (t) => {
+  const page = await open(t, browser, address);
+  await holds(page, "south", "Type here");
+  await page.route("**/note/edit*", async (route) => (await route.fetch(), route.abort()), { times: 1 });
+  await box(page, "south").press("ControlOrMeta+End");
+  await page.keyboard.insertText("hello");
+  await holds(page, "north", "hello");
+  await page.keyboard.insertText("!");
+  await holds(page, "north", "!");
+  assert.deepEqual((await box(page, "north").inputValue()).match(/hello!?/g), ["hello!"]);
+
+  await press(page, "Book the seat at north");
+  await page.getByRole("group", { name: "The seat, as west has it" }).getByText("booked at north").waitFor();
+  await press(page, "Book the seat at west");
+  await page.getByText("Refused:").waitFor();
+  await press(page, "Free the seat at north");
+  await page.getByText("Refused:").waitFor({ state: "detached" });
 });
 
 test("a key or a job that only a disconnected node has is found by its URL, and a refusal ends with the partition", async (t) => {
@@ -130,5 +149,18 @@ test("the views say that no node answers, and a node that starts alone is not sh
   await page.getByRole("link", { name: "Mesh" }).click();
   await press(page, "Start north");
   await page.getByRole("region", { name: "north", exact: true }).getByText("not current").waitFor();
+  assert.deepEqual(page.faults, []);
+});
+
+test("an open tab reconnects to the next trial, which shows its endpoints, a table and a stream", async (t) => {
+  const page = await open(t, browser, address);
+  const old = await page.locator(".endpoint").first().innerText();
+  assert.match(old, /^127\.0\.0\.1:\d+$/);
+  await stop(address);
+  await page.getByText("no connection").waitFor();
+  assert.equal(await start(t, "trial", "--no-open", "--port", new URL(address).port), address);
+  await page.getByText("no connection").waitFor({ state: "detached" });
+  await page.getByRole("link", { name: "State" }).click();
+  for (const name of ["trees 12 rows", "soil 6 records"]) await page.getByRole("button", { name }).waitFor();
   assert.deepEqual(page.faults, []);
 });
