@@ -10,10 +10,10 @@ from typing import Any, Final, TypeVar, Unpack, cast
 
 from crdtmesh.common.durations import Duration
 from crdtmesh.common.entry_keys import entry_key, split_entry_key
-from crdtmesh.common.levels import LevelInvalid
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.errors import InvalidOperation
+from crdtmesh.sdk.entries.levels import level_of
 from crdtmesh.sdk.entries.read_values import readable
 from crdtmesh.sdk.entries.sessions import Session, in_session
 from crdtmesh.sdk.entries.swaps import SwapOptions, Swapped, swap, ttl_ms
@@ -24,7 +24,6 @@ from crdtmesh.sdk.transport.multiplex import Parts
 from crdtmesh.sdk.transport.unary import Unary
 from crdtmesh.wire import values
 from crdtmesh.wire.gen.crdtmesh.v1 import state_pb2, values_pb2
-from crdtmesh.wire.levels import level_to_proto
 from crdtmesh.wire.payloads import field
 
 __all__ = ["EntryUpdate", "Session", "StateClient", "StateEntry", "StateMethods"]
@@ -490,18 +489,6 @@ class EntryRequests:
     def _head(self, kind: Any, level: str | None, *options: Any) -> bytes:
         system, key, type_name = self._names
         return _remembered(_head, kind, system, key, self._parent, type_name, level, self._session is None, *options)
-
-
-def level_of(text: str | None) -> tuple[values_pb2.Level, values_pb2.LevelOptions]:
-    """Converts a consistency level to the fields of a request.
-
-    Raises:
-        ValueError: the text is not a consistency level.
-    """
-    try:
-        return level_to_proto(text)
-    except LevelInvalid as error:
-        raise ValueError(str(error)) from None
 
 
 def _key(system: str, key: str, type_name: str) -> Any:

@@ -13,7 +13,7 @@ from typing import Any, Final, NamedTuple
 from crdtmesh.common.entry_keys import entry_key
 from crdtmesh.engine.row_indexes.cells import Column, cell_of
 from crdtmesh.engine.row_indexes.database import Database
-from crdtmesh.replication.state.shards.table_rows import STEP_ROWS, TableRows
+from crdtmesh.replication.state.tables.table_rows import STEP_ROWS, TableRows
 
 type Fields = dict[str, Any]
 

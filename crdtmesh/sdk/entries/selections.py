@@ -7,10 +7,10 @@ from typing import Any, Final
 from crdtmesh.common.durations import Duration
 from crdtmesh.common.tagged_json import rows_in
 from crdtmesh.crdts import errors as crdt_errors
+from crdtmesh.sdk.entries.levels import level_of
 from crdtmesh.sdk.entries.many_updates import ENTRIES_MAX
 from crdtmesh.sdk.entries.sessions import Session
 from crdtmesh.sdk.errors import CallTimeout, ConnectionLost, NodeDraining, NotConnected, as_sdk_error
-from crdtmesh.sdk.state import level_of
 from crdtmesh.sdk.transport.connect_failures import is_final
 from crdtmesh.sdk.transport.messages import message_of
 from crdtmesh.sdk.transport.unary import Unary

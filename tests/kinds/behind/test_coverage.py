@@ -108,6 +108,7 @@ NODE_DUTIES = {
     **because("it asks a majority", "voters, store pool, new disk"),
     **because("it only waits for a catch-up", "restored streams"),
     **because("it stores this node's own clock", "last time"),
+    **because("it stores this node's own crashes", "crash file"),
     **because("it forwards calls", "remote replies, remote calls, remote probes, remote window, remote {system}"),
     **because("it uses the node's identity files", "identity, renewal, revocations, revoked tokens, trust exchange"),
     **because("it follows gossip", "membership, own tag, own address, remembered peers, absent members"),

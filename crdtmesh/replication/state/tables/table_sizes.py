@@ -6,7 +6,7 @@ from typing import Any, Final
 from crdtmesh.common.entry_keys import INSTANCE_SEPARATOR
 from crdtmesh.crdts.maps.row import ROW_TYPE, WHOLE_KEY
 from crdtmesh.replication.state.shards.entry_table import EntryTable
-from crdtmesh.replication.state.shards.table_rows import TableRows
+from crdtmesh.replication.state.tables.table_rows import TableRows
 
 # Counting this many keys takes about two milliseconds.
 _STEP_KEYS: Final = 2_000
