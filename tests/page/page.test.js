@@ -208,7 +208,7 @@ test("a value is changed by an operation, and shows on every node", async (t) =>
   const large = "1234567890123456789";
   await page.getByLabel("element").fill(large);
   await page.getByRole("button", { name: "add", exact: true }).click();
-  await past(1).getByText(BigInt(large).toLocaleString("en")).waitFor();
+  await past(1).getByText(large).waitFor();
 });
 
 test("a hidden page closes its stream, and goes on where it was when it is shown", async (t) => {

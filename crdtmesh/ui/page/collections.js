@@ -6,13 +6,16 @@ import { select } from "./route.js";
 import { ask } from "./store.js";
 import { counted } from "./value.js";
 
+// Counting a million rows takes a node two seconds.
+const POLL_MS_MAX = 60_000;
+
 export const amount = (count, noun) => `${counted(count)} ${noun}${count === 1 ? "" : "s"}`;
 
 /** Returns {tables, streams, problem, isLoaded, poll}. */
 export function useCollections(node, system) {
   const path = `${encodeURIComponent(system)}?${new URLSearchParams({ node })}`;
   const load = async () => Object.assign(...(await Promise.all([ask(`tables/${path}`), ask(`streams/${path}`)])));
-  const [response, poll] = usePolling(load, path);
+  const [response, poll] = usePolling(load, path, POLL_MS_MAX);
   return { tables: [], streams: [], ...response, isLoaded: Boolean(response?.query), poll };
 }
 

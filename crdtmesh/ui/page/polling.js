@@ -11,7 +11,7 @@ const REST = 20;
  * Calls `load` periodically, and at once when `query` changes. Returns the latest response and a function that polls now.
  * The response also has the `query` that it answers, and a `problem` if the last attempt failed.
  */
-export function usePolling(load, query) {
+export function usePolling(load, query, pauseMsMax = POLL_MS_MAX) {
   const [response, show] = useState(null);
   const wanted = useRef();
   wanted.current = query;
@@ -25,7 +25,7 @@ export function usePolling(load, query) {
       while (!isOver) {
         const began = performance.now();
         if (!document.hidden) await poll();
-        const pause = Math.min(POLL_MS_MAX, Math.max(POLL_MS, REST * (performance.now() - began)));
+        const pause = Math.min(pauseMsMax, Math.max(POLL_MS, REST * (performance.now() - began)));
         await new Promise((resolve) => setTimeout(resolve, pause));
       }
     })();
