@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 
+from crdtmesh.replication.options import KEY_BYTES_MAX
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.entries.operation_ids import IDS_MARK, IDS_TYPE, OPERATION_IDS_PER_KEY_MAX
 from crdtmesh.replication.state.journal import journal
@@ -176,3 +177,20 @@ def test_register_stays_small_while_two_nodes_alternate():
         assert (await states[0].get(*key, read="majority")).value == 1_199
 
     play(story, count=3)
+
+
+def test_register_with_the_longest_key_moves_its_ids_and_survives_a_restart():
+    async def story(cluster):
+        await cluster.advance(15)
+        key = EntryKey("shop", "k" * KEY_BYTES_MAX, "LWWRegister")
+        state = cluster.client("n1").state
+        await state.compare_and_set("shop", key.key, None, -1)
+        for number in range(140):
+            await state.update(*key, Operation("set", (number,)), operation_id=f"set {number}")
+        cluster.restart("n1")
+        await cluster.recover()
+        await state.update(*key, Operation("set", (0,)), operation_id="set 0")
+        assert page_count(cluster) > 0
+        assert (await state.get(*key, read="majority")).value == 139
+
+    play(story, count=2)
