@@ -16,9 +16,6 @@ from crdtmesh.replication.state.journal import blocks
 from crdtmesh.replication.state.journal.blocks import Kind, check_of, token_of
 from crdtmesh.replication.state.journal.journal import Journal, Part
 
-PARTS_MAX: Final = 4
-"""The most entries that `to_write` changes."""
-
 _SECOND_BYTES: Final = 4
 
 

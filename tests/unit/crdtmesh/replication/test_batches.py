@@ -11,6 +11,7 @@ from crdtmesh.replication.errors import BatchInvalid, LimitExceeded, SnapshotInU
 from crdtmesh.replication.levels import MAJORITY as LEVEL
 from crdtmesh.replication.options import KEYS_PER_UPDATE_MAX, ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey, LevelTimeout
+from crdtmesh.replication.state.entries import operation_ids
 from crdtmesh.replication.update import Update
 from tests.unit.crdtmesh.replication.mesh import (
     LEVEL_TIMEOUT_NS,
@@ -204,3 +205,21 @@ def test_repeated_batch_waits_for_voters_although_its_events_were_trimmed() -> N
                     mesh.deliver(name, message)
     assert (None, None) == (mesh.value("b", STOCK), mesh.value("b", LIST))
     assert "write" not in mesh["a"].committed
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("ttl_ms", [None, 3_600_000])
+def test_largest_batches_move_their_ids_to_the_journal(ttl_ms, monkeypatch) -> None:
+    monkeypatch.setattr(operation_ids, "PRUNE_EVERY", 4)
+    monkeypatch.setattr(operation_ids, "WINDOW_IDS", 4)
+    monkeypatch.setattr(operation_ids, "OPERATION_IDS_PER_KEY_MAX", 8)
+    mesh = Mesh("ab")
+    mesh.connect_all()
+    keys = [EntryKey("shop", f"{{x}}{number}", "PNCounter") for number in range(KEYS_PER_UPDATE_MAX)]
+    others = [(key, [increment()]) for key in keys[1:]]
+    for name in "ab":
+        for number in range(16):
+            update = Update(keys[0], [increment()], others, operation_id=str(number), ttl_ms=ttl_ms)
+            mesh[name].replica.apply(update, wall_ms=mesh.wall_ms)
+        mesh.drain()
+    assert {16} == {mesh.value(name, key) for name in "ab" for key in keys}
