@@ -32,6 +32,10 @@ def shop():
         def refund(self, ctx: Context, cents: int) -> None:
             ctx.state["cents"] -= cents
 
+        @action
+        def statement(self, ctx: Context, cents: int) -> str:
+            return str(self.book(ctx, cents)).ljust(8_000)
+
     @system.actor("counter", state=PNCounter)
     class Counter:
         @action
@@ -57,6 +61,16 @@ def shop():
                 raise ConnectionError
             return [len(set(totals)), max(totals)]
 
+    @system.actor("auditor")
+    class Auditor:
+        @action(retry=Retry(attempts=2, backoff=1, on=(ConnectionError,)))
+        async def audit(self, ctx: Context, count: int) -> int:
+            texts = [await ctx.actor("shop", "ledger", operation_id=f"row {row}").statement(1) for row in range(count)]
+            if ctx.operation_id not in interrupted:
+                interrupted.add(ctx.operation_id)
+                raise ConnectionError
+            return len(set(texts))
+
     return system
 
 
@@ -64,10 +78,10 @@ def play(story, count=1):
     simulated(shop(), seeds=[1], count=count)(story)()
 
 
-async def book(client, actor, numbers):
+async def book(client, actor, numbers, name="book"):
     totals = []
     for first in range(0, len(numbers), 64):
-        calls = [client.invoke("shop", actor, "book", 1, operation_id=f"sale {n}") for n in numbers[first : first + 64]]
+        calls = [client.invoke("shop", actor, name, 1, operation_id=f"sale {n}") for n in numbers[first : first + 64]]
         totals += await asyncio.gather(*calls)
     return totals
 
@@ -194,3 +208,36 @@ def test_register_with_the_longest_key_moves_its_ids_and_survives_a_restart():
         assert (await state.get(*key, read="majority")).value == 139
 
     play(story, count=2)
+
+
+def test_sole_node_keeps_more_than_a_megabyte_of_results():
+    async def story(cluster):
+        first = await book(cluster.client(), "ledger", range(150), "statement")
+        assert await book(cluster.client(), "ledger", range(0, 150, 10), "statement") == first[::10]
+
+    play(story)
+
+
+@pytest.mark.long
+def test_job_at_a_sole_node_is_retried_with_its_large_results():
+    async def story(cluster):
+        job = await cluster.client(timeout=60).submit("shop", "auditor", "audit", 320, job_id="chosen")
+        assert await job.result() == 320
+
+    play(story)
+
+
+@pytest.mark.parametrize("actor", ACTORS)
+def test_empty_result_is_replayed_although_older_details_may_be_gone(actor, monkeypatch):
+    monkeypatch.setattr(journal, "DETAILS_BYTES_MAX", 1)
+
+    async def story(cluster):
+        client = cluster.client()
+        replica_of(cluster).start_moving_ids().begin_new_format()
+        await book(client, actor, range(200))
+        for numbers in (range(200, 201), range(201, 217)):  # alone, and with shared results
+            for _ in range(2):
+                assert await book(client, actor, numbers, "refund") == [None] * len(numbers)
+        assert await client.invoke("shop", actor, "book", 0) == 183
+
+    play(story)

@@ -35,6 +35,13 @@ def records(replica: Replica, key: EntryKey, text: str) -> Records:
     return records_with(replica.journal, key, replica.read(ids_key(key)), text)
 
 
+def may_lack_record(replica: Replica, key: EntryKey, operation_id: str) -> bool:
+    """Whether an applied id without a stored result may have had one, which the journal has dropped."""
+    if not replica.journal.may_lack_details(key):
+        return False
+    return not operation_ids.is_repeated(records(replica, key, operation_id), operation_id, wall_ms=0)
+
+
 def family_size(replica: Replica, key: EntryKey, owner: bytes, operation_id: str) -> int:
     """Returns how many different ids of this id's family a work has recorded."""
     family = operation_id[:FAMILY_CHARS]

@@ -149,7 +149,7 @@ def shared_records(block: Block, operation_id: str, kind: Kind) -> list[bytes]:
         )
         if check != check_of(operation_id):
             continue
-        if kind is Kind.RECORDS and (url or payload):
+        if kind is Kind.RECORDS:
             records.append(encode((operation_id, until_ms, url, payload, stamp)))
         elif kind is Kind.ACTIONS and action:
             records.append(encode((operation_id, until_ms, request, action.encode(errors="replace"), stamp)))
