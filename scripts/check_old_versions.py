@@ -12,7 +12,7 @@ from typing import Final
 _PATHS: Final = ("crdtmesh", "gossip", "proto", "sdks", "simulations", "deploy", "scripts", "docs", "README.md")
 _SKIPPED: Final = (
     *("*/gen/*", "*/vendor/*", "sdks/*/wire/*", "*.json", "*.in", "*.sum", "*.mod", "*lock.yaml"),
-    "docs/reference/earlier-releases.md",
+    "docs/operations/upgrading.md",
     "docs/guides/spawn.md",  # it names the versions of Spawn's SDKs
     "docs/measurements.md",  # and this those of the peers
 )

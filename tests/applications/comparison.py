@@ -122,7 +122,7 @@ def compare(old: Release, new: Release, rules: Iterable[Correction], seeds: Iter
 
 def unannounced(rules: Iterable[Correction]) -> list[str]:
     """Returns a report for each rule whose line is neither in the changelog nor in the notes of earlier releases."""
-    changelog = (ROOT / "CHANGELOG.md").read_text() + (ROOT / "docs/reference/earlier-releases.md").read_text()
+    changelog = (ROOT / "CHANGELOG.md").read_text() + (ROOT / "docs/operations/upgrading.md").read_text()
     missing = [rule for rule in rules if rule.line not in changelog]
     return [f"{rule.shows_at.__name__}: the changelog lacks {rule.line!r}" for rule in missing]
 
