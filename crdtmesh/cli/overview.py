@@ -55,6 +55,7 @@ GROUPS: Final = {
         "certs": ("security.certs", "Create the certificate authority (CA) and issue certificates."),
         "keys": ("security.keys", "Make and rotate the keys that encrypt gossip and stores."),
         "tokens": ("security.tokens", "Issue, list and revoke tokens for remote clients."),
+        "pages": ("security.pages", "Sign phones and browsers in to the application's page, and out again."),
         "invite": ("security.invite", "Print a token with which a new machine can join the cluster."),
         "join": ("security.join", "Fetch this machine's certificate and keys with an invitation token."),
     },

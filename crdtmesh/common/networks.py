@@ -8,6 +8,7 @@ import re
 import socket
 from dataclasses import dataclass
 from typing import Final, Self, TypeAlias
+lazy from urllib.parse import urlsplit
 
 from crdtmesh.common.operating_system import allow_absent_address
 
@@ -17,6 +18,7 @@ Network: TypeAlias = ipaddress.IPv4Network | ipaddress.IPv6Network
 PORT_MAX: Final = 65_535
 LOOPBACK: Final = "127.0.0.1"
 
+_ORIGIN: Final = re.compile(r"(?P<scheme>https?)://(?P<host>\[[0-9a-f:.]+\]|[a-z0-9._-]+)(?::(?P<port>[0-9]{1,5}))?/?")
 _ENTRY: Final = re.compile(
     r"(?:\[(?P<v6>[0-9A-Fa-f:./]+)\]|(?P<v4>[0-9./]+))(?::(?P<first>\d{1,5})(?:-(?P<last>\d{1,5}))?)?"
 )
@@ -57,6 +59,28 @@ class AllowedNetwork:
 def joined(host: str, port: int) -> str:
     """Formats an address as `HOST:PORT`, or `[V6]:PORT` for IPv6."""
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+
+
+def origin_in(url: str) -> str:
+    """Returns the URL of a website's root as browsers write its origin.
+
+    Raises:
+        ValueError: it is not such a URL.
+    """
+    found = _ORIGIN.fullmatch(url.strip().lower())
+    if found is None or int(found["port"] or 0) > PORT_MAX:
+        raise ValueError(f"expected a URL without a path, such as https://inn.example:9080, got {url!r:.64}")
+    is_implied = found["port"] in (None, "443" if found["scheme"] == "https" else "80")
+    return f"{found['scheme']}://{found['host']}" + ("" if is_implied else f":{found['port']}")
+
+
+def is_loopback_url(url: str) -> bool:
+    """Whether a URL leads to the machine on which it is opened."""
+    host = urlsplit(url).hostname or ""
+    try:
+        return ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return host == "localhost"
 
 
 def listening(host: str, port: int) -> socket.socket:

@@ -334,6 +334,11 @@ contract.not_reloaded
     The changed `.proto` files are invalid. The previous [contract](guides/contracts.md) stays in force.
   > Fix the file that `reason` names.
 
+page.not_reloaded
+    The changed folder, certificate or address of the [page](guides/browsers.md) cannot be used. The node serves the
+    page as before.
+  > Fix what `reason` names.
+
 contract.left_out
     `.proto` files below a folder named `google` cannot be compiled. The other files are served.
   > See `reason`. You can delete copies of Google's own files.

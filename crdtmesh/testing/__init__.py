@@ -37,6 +37,7 @@ if TYPE_CHECKING:
     from crdtmesh.testing.histories import Event as Event
     from crdtmesh.testing.histories import History as History
     from crdtmesh.testing.histories import Recorder as Recorder
+    from crdtmesh.testing.pages import Page as Page
     from crdtmesh.testing.partitions.check import check_actor as check_actor
     from crdtmesh.testing.partitions.replicas import Replicas as Replicas
     from crdtmesh.testing.partitions.story import Call as Call
@@ -54,6 +55,7 @@ _MODULES: Final = {
     "Event": "histories",
     "History": "histories",
     "NotSettled": "system.kit",
+    "Page": "pages",
     "Product": "product",
     "ProjectionFailed": "actors",
     "Recorder": "histories",

@@ -28,6 +28,8 @@ LOGS: Final = "tests/unit/crdtmesh/observability/test_logs.py"
 TRUST: Final = "tests/attacks/test_trust.py"
 OUTDATED: Final = "tests/attacks/test_outdated_credentials.py"
 USERS: Final = "tests/e2e/security/test_local_users.py"
+PAGE_FILES: Final = "tests/unit/crdtmesh/edge/pages/test_files.py"
+PAGE_SOCKETS: Final = "tests/unit/crdtmesh/edge/pages/test_sockets.py"
 OWN: Final = "tests/attacks/test_attacks.py"
 
 
@@ -305,6 +307,34 @@ ROWS: Final = (
             f"{TRUST}::test_issuer_with_a_wrong_clock_replaces_no_certificate",
             f"{OUTDATED}::test_lone_issuer_recovers_once_its_clock_is_corrected",
             f"{TRUST}::test_power_cut_at_any_write_leaves_files_that_work",
+        ),
+    ),
+    Row(
+        attack="Reading secrets through the port of a page",
+        guard="it serves only web files of one folder, from memory, and gives loopback no rights",
+        tests=(
+            f"{PAGE_FILES}::test_only_web_files_within_the_folder_are_served",
+            f"{PAGE_FILES}::test_unsuitable_folder_is_refused",
+            f"{PAGE_SOCKETS}::test_loopback_gets_only_files_and_no_secret_is_logged",
+        ),
+    ),
+    Row(
+        attack="A photographed link, or a lost phone",
+        guard="a link binds to its first browser, and each request checks the sign-in and the policies",
+        tests=(
+            f"{PAGE_SOCKETS}::test_link_signs_in_one_browser_and_only_within_its_hour",
+            f"{PAGE_SOCKETS}::test_sign_in_that_has_ended_makes_no_further_call",
+            f"{PAGE_SOCKETS}::test_policy_matches_a_page_by_its_holder",
+        ),
+    ),
+    Row(
+        attack="A page that floods its node, or replays its calls",
+        guard="sockets, requests and messages are bounded, and a node runs each number of a sign-in once",
+        tests=(
+            f"{PAGE_SOCKETS}::test_full_node_refuses_a_socket_and_a_sign_in_loses_its_oldest",
+            f"{PAGE_SOCKETS}::test_requests_of_all_pages_are_limited_and_freed_by_a_cancellation",
+            f"{PAGE_SOCKETS}::test_message_above_one_mebibyte_or_of_an_unknown_kind_closes_the_socket",
+            f"{PAGE_SOCKETS}::test_copy_of_a_queued_call_is_answered_and_not_run_also_at_the_limit_of_requests",
         ),
     ),
     Row(

@@ -8,6 +8,7 @@ from typing import Final
 from tests.fuzz import (
     client_targets,
     crdt_targets,
+    page_targets,
     peer_targets,
     settings_targets,
     stream_targets,
@@ -23,6 +24,7 @@ TARGETS: Final = (
     *peer_targets.TARGETS,
     *crdt_targets.TARGETS,
     *client_targets.TARGETS,
+    *page_targets.TARGETS,
     *stream_targets.TARGETS,
     *table_targets.TARGETS,
     *trust_targets.TARGETS,

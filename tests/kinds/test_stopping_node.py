@@ -19,7 +19,7 @@ WITHOUT_DURABLE_EFFECT = {
     *("State.Select", "State.AwaitSelect", "State.Tables", "Streams.List"),
     *("State.Get", "State.List", "State.Watch", "State.FlushWatch", "Streams.Read", "Streams.Follow"),
     *("Actors.Subscribe", "Actors.Probe", "Actors.List", "Actors.History", "Actors.Calls", "Actors.KeptCalls"),
-    *("Actors.FindWork", "Actors.CheckRelease"),
+    *("Actors.FindWork", "Actors.CheckRelease", "Pages.List"),
     *("Cluster.Members", "Cluster.Status", "Cluster.Sync", "Cluster.Explain", "Cluster.Changes"),
     "Actors.Register",  # a registration ends with its node
     "Tickets.Issue",  # a ticket is signed, and not stored
@@ -28,6 +28,7 @@ WITHOUT_DURABLE_EFFECT = {
 NOT_SENT = {
     "Cluster.Leave",  # it is the shutdown
     "Cluster.Revoke",  # its response names the nodes that lack the records, and simulated nodes have no certificates
+    *("Pages.Invite", "Pages.Revoke"),  # simulated nodes have no page, and no file of revocations
 }
 
 # Seconds since the shutdown began. A call is in flight for the first half second. A leaving node loses its links

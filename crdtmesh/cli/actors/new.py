@@ -23,8 +23,11 @@ from crdtmesh.cli.actors.templates import (
     CONTRACT_FILE,
     CONTRACT_TEMPLATE,
     UNIT_TEMPLATES,
+    Interface,
     Project,
     contract_flags,
+    page_call,
+    page_files,
     render,
     text_of,
 )
@@ -53,12 +56,13 @@ _CONTRACT_TEMPLATES: Final = {
     "$package/actors.py": "contract/actors.py.in",
     "tests/test_actors.py": "contract/test_actors.py.in",
 }
+_PAGE_TEMPLATES: Final = {"$package/actors.py": "page/actors.py.in", "tests/test_actors.py": "page/test_actors.py.in"}
 
 _NAME_CHARS_MAX: Final = 48  # with the suffix "-app", the limit for the name of an ActorHost
 
 
 class _Variant(NamedTuple):
-    """The parts of a Python project's shared templates that a contract changes."""
+    """The parts of a Python project's shared templates that a contract or a page changes."""
 
     calls: str  # the README's first calls
     flags: str = ""  # of `crdtmesh up` in the project's folder
@@ -89,15 +93,21 @@ class _Variant(NamedTuple):
     is_flag=True,
     help="Give the project a .proto file, which its nodes serve by gRPC, REST and Connect.",
 )
+@click.option("--page", "has_page", is_flag=True, help="Give the project a web page for phones and browsers.")
 @format_option
-def command(folder: Path, language: str, checkout: Path | None, has_contract: bool, output: str) -> None:
+def command(
+    folder: Path, language: str, checkout: Path | None, has_contract: bool, has_page: bool, output: str
+) -> None:
     """Create a project with an actor and a test.
 
     NAME is a new or empty folder. Its last part also names the package and the actor system. The project gets a copy of
     its SDK, so that it builds on any machine, and a systemd unit. A Python project also gets files for Kubernetes, and
     must not have the name of an installed package.
     """
-    project = _project(_project_name(folder.resolve().name), language, checkout, has_contract=has_contract)
+    if has_contract and has_page:
+        raise ConfigError("--contract and --page each begin with other actors; choose one, and add the other later")
+    interface: Interface = "contract" if has_contract else "page" if has_page else "plain"
+    project = _project(_project_name(folder.resolve().name), language, checkout, interface)
     try:
         _write(folder, project.files)
     except OSError as error:
@@ -112,14 +122,15 @@ def command(folder: Path, language: str, checkout: Path | None, has_contract: bo
     click.echo(f"  {first_call}   # in another terminal")
 
 
-def _project(name: str, language: str, checkout: Path | None, *, has_contract: bool) -> Project:
+def _project(name: str, language: str, checkout: Path | None, interface: Interface) -> Project:
     if language == "python":
         if checkout is not None:
             raise ConfigError("--checkout needs --language go or --language typescript")
-        return (_contract_project if has_contract else _python_project)(_importable_name(name))
+        create = {"plain": _python_project, "contract": _contract_project, "page": _page_project}[interface]
+        return create(_importable_name(name))
     if name == "crdtmesh":
         raise ConfigError("NAME: crdtmesh is the name of the SDK; choose another, as my-crdtmesh")
-    return command_project(name, language, find_checkout(checkout), has_contract=has_contract)
+    return command_project(name, language, find_checkout(checkout), interface)
 
 
 def _python_project(name: str) -> Project:
@@ -147,6 +158,21 @@ def _contract_project(name: str) -> Project:
     files |= {f"{package}/{path}": text.encode() for path, text in _classes(files[CONTRACT_FILE]).items()}
     actors = f"{package}.actors:system"
     return Project(name, files, actors, f"crdtmesh up {variant.flags}--actors {actors}", CONTRACT_CALL)
+
+
+def _page_project(name: str) -> Project:
+    package = name.replace("-", "_")
+    deployed = f"/opt/crdtmesh/share/{name}/www"
+    variant = _Variant(
+        calls=page_call(name),
+        deployed_flags=f"--www {deployed} ",
+        variables=f" CRDTMESH_WWW={deployed}",
+        readme_part=text_of("page/README.part.in"),
+        pyproject_part=text_of("page/pyproject.part.in", name=name),
+    )
+    actors = f"{package}.actors:system"
+    files = _python_files(_PYTHON_TEMPLATES | _PAGE_TEMPLATES, name, package, variant)
+    return Project(name, files | page_files(name, f'actors = "{actors}"'), actors, "crdtmesh up", page_call(name))
 
 
 def _python_files(templates: dict[str, str], name: str, package: str, variant: _Variant) -> dict[str, bytes]:

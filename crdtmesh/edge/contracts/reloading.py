@@ -55,7 +55,7 @@ async def watch(contracts: Reloadable, path: Path, seen: FilesState, changed: Ca
     while True:
         await asyncio.sleep(INTERVAL_S)
         try:
-            now = await _settled(path, seen)
+            now = await settled(lambda: state_of(path), seen)
             if now == seen:
                 continue
             transcoding = await asyncio.to_thread(lambda: Transcoding(read_protos(path)))
@@ -72,11 +72,11 @@ async def watch(contracts: Reloadable, path: Path, seen: FilesState, changed: Ca
         logs.event(_LOG, logging.INFO, "contract.reloaded", services=len(contracts.names))
 
 
-async def _settled(path: Path, seen: FilesState) -> FilesState:
+async def settled(state: Callable[[], FilesState], seen: FilesState) -> FilesState:
     """Returns the state of the files once it has stopped changing."""
-    now = await asyncio.to_thread(state_of, path)
+    now = await asyncio.to_thread(state)
     while now != seen:
         seen = now
         await asyncio.sleep(SETTLED_S)
-        now = await asyncio.to_thread(state_of, path)
+        now = await asyncio.to_thread(state)
     return now

@@ -18,6 +18,7 @@ from crdtmesh.sdk.host.calls import HostCalls
 from crdtmesh.sdk.host.host_session import HostSession
 from crdtmesh.sdk.host.lifespan import lifespan_of
 from crdtmesh.sdk.transport import in_process
+from crdtmesh.testing.pages import Page
 from crdtmesh.testing.system.node import Clock, MemoryNode
 from crdtmesh.testing.system.redelivery import MarkingHostStream, repeating
 
@@ -46,6 +47,14 @@ class SystemKit(Client):
     def now(self) -> datetime:
         """The node's time and `ctx.now`, in UTC. It does not affect `time.time`, `datetime.now` or `asyncio.sleep`."""
         return _time_of(self._clock)
+
+    def page(self, template: str, holder: str) -> Page:
+        """Returns the page of a browser that is signed in to `SYSTEM/TEMPLATE`, as by `crdtmesh pages invite`."""
+
+        async def connect() -> MemoryNode:
+            return self._node
+
+        return Page(template, holder, connect, retries=0)
 
     async def settle(self) -> None:
         """Waits until all work that is due has ended, including the work that it causes. The clock does not move.

@@ -60,6 +60,8 @@ METHODS = {
     **because("a local read", "State.Tables, Streams.List"),
     **because("it catches up with every member", "Cluster.Sync"),
     **because("it shows what arrives, and stores nothing", "Actors.Subscribe, State.Watch"),
+    **because("a local read", "Pages.List"),
+    **because("it awaits the directory; a simulated node has no page", "Pages.Invite, Pages.Revoke"),
     **because("it carries other methods", "Multiplex.Unary, Shortcuts.Open"),
     **because("it uses the node's identity files, which are not part of the copy", "Cluster.Revoke, Tickets.Issue"),
 }

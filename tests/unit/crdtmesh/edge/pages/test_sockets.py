@@ -1,0 +1,197 @@
+"""The listener for browsers, on a node in memory: sign-ins, policies and limits."""
+
+import asyncio
+import contextlib
+import json
+import time
+
+import aiohttp
+import pytest
+
+from crdtmesh.edge.pages import sign_ins, sockets
+from crdtmesh.edge.pages.files import File, Release
+from crdtmesh.edge.pages.listener import PageListener
+from crdtmesh.edge.pages.sign_ins import Holder, SignIns
+from crdtmesh.edge.pages.sockets import PageSockets
+from crdtmesh.edge.policies import Policies
+from crdtmesh.sdk import Context, System, action
+from crdtmesh.testing import ActorTestKit
+
+pytestmark = pytest.mark.slow
+
+system = System("inn")
+taps = []
+
+
+@system.actor("waiter", unnamed=True, concurrent=True)
+class Waiter:
+    @action
+    def tap(self, ctx: Context, text: str) -> int:
+        taps.append(ctx.actor)
+        return len(text)
+
+    @action
+    async def idle(self, ctx: Context):
+        yield 1
+        await asyncio.Event().wait()
+
+
+class Site:
+    """A node's listener, with the gossip keys and the revocations that a test sets."""
+
+    is_revoked = False
+
+    def __init__(self, node, client):
+        self.keys, self.revoked = ["first"], set()
+        self.sign_ins = SignIns(node.engine, lambda: self.keys, self.revoked.__contains__)
+        self.sockets = PageSockets(self.sign_ins, node.calls, self)
+        self.access = node.calls._access
+        release = Release("r1", {"/index.html": File("text/html", "e1", b"<p>inn")}, [])
+        self.listener = PageListener(self.sockets, release, None)
+        self.client = client
+
+    def hello(self):
+        return {}
+
+    async def invite(self, holder="ann"):
+        return await self.sign_ins.invite(Holder(holder, "inn", "waiter"), 90)
+
+    def url(self, path):
+        return f"http://127.0.0.1:{self.listener.port}{path}"
+
+    async def open(self, code, secret="a" * 32):
+        """Returns a socket after its first `hello`, or its close code."""
+        socket = await self.client.ws_connect(self.url("/mesh/socket"), protocols=["crdtmesh.1", f"{code}.{secret}"])
+        first = await socket.receive()
+        return socket if first.type is aiohttp.WSMsgType.TEXT else first.data
+
+
+@pytest.fixture
+async def site():
+    taps.clear()
+    async with contextlib.AsyncExitStack() as stack:
+        kit = await stack.enter_async_context(ActorTestKit.running(system))
+        made = Site(kit._node, aiohttp.ClientSession())
+        await made.listener.listen("127.0.0.1", 0)
+        stack.push_async_callback(made.listener.stop)
+        await stack.enter_async_context(made.client)
+        yield made
+
+
+async def ask(socket, **request):
+    """Returns the next reply, or the close code."""
+    await socket.send_json(request)
+    return await next_reply(socket)
+
+
+async def next_reply(socket):
+    while (frame := await socket.receive()).type is aiohttp.WSMsgType.TEXT:
+        if "hello" not in (reply := json.loads(frame.data)):
+            return reply
+    return frame.data
+
+
+def travel(monkeypatch, seconds):
+    later_s = time.time() + seconds
+    monkeypatch.setattr(sign_ins, "time", type("Clock", (), {"time": lambda: later_s}))
+
+
+async def test_link_signs_in_one_browser_and_only_within_its_hour(site, monkeypatch):
+    (used, _), (unused, _) = await site.invite(), await site.invite()
+    assert {"id": 1, "value": 1} == await ask(await site.open(used), id=1, call="tap", argument="x")
+    assert 4401 == await site.open(used, "b" * 32)
+
+    travel(monkeypatch, 3_600)
+
+    assert 4401 == await site.open(unused)
+    assert {"id": 1, "value": 1} == await ask(await site.open(used), id=1, call="tap", argument="x")
+    assert 2 == site.sockets.counters()["pages.refused.signed_out"]
+
+
+@pytest.mark.parametrize("cause", ["expiry", "revocation", "new gossip key", "revoked node"])
+async def test_sign_in_that_has_ended_makes_no_further_call(site, cause, monkeypatch):
+    code, made = await site.invite()
+    socket = await site.open(code)
+    site.keys = ["second", "first"]  # a rotation that has not finished
+    assert "value" in await ask(socket, id=1, call="tap", argument="x")
+
+    if cause == "expiry":
+        travel(monkeypatch, 90 * 86_400)
+    site.revoked.update([made.id] if cause == "revocation" else [])
+    site.keys = ["second"] if cause == "new gossip key" else site.keys
+    site.is_revoked = cause == "revoked node"
+
+    assert 4401 == await ask(socket, id=2, call="tap", argument="x")
+    assert 4401 == await site.open(code)
+    assert ["ann"] == taps
+
+
+async def test_policy_matches_a_page_by_its_holder(site, tmp_path):
+    (tmp_path / "no.policy").write_text("type: deny\ncallers: page/bob\n")
+    site.access.policies = Policies.load(tmp_path)
+    ann, bob = [await site.open((await site.invite(name))[0]) for name in ("ann", "bob")]
+
+    assert "value" in await ask(ann, id=1, call="tap", argument="x")
+    assert "forbidden" == (await ask(bob, id=1, call="tap", argument="x"))["error"]["code"]
+    assert "forbidden" == (await ask(bob, id=2, watch="idle"))["error"]["code"]
+
+
+async def test_copy_of_a_queued_call_is_answered_and_not_run_also_at_the_limit_of_requests(site):
+    code, _ = await site.invite()
+    full, other = await site.open(code), await site.open(code)
+    for number in range(1, 33):
+        assert {"id": number, "value": 1} == await ask(full, id=number, watch="idle")
+    assert "limit_reached" == (await ask(full, id=33, watch="idle"))["error"]["code"]
+    request = {"id": 34, "send": "tap", "argument": "x", "number": 7, "operation": "c" * 32}
+
+    assert [{"id": 34, "value": None}] * 2 == [await ask(other, **request), await ask(full, **request)]
+    assert "unknown" == (await ask(other, **request | {"number": 6}))["error"]["outcome"]
+    assert "unknown" == (await ask(other, **request | {"operation": "d" * 32}))["error"]["outcome"]
+    assert ["ann"] == taps
+
+
+async def test_requests_of_all_pages_are_limited_and_freed_by_a_cancellation(site, monkeypatch):
+    monkeypatch.setattr(sockets, "REQUESTS_MAX", 1)
+    ann, bob = [await site.open((await site.invite(name))[0]) for name in ("ann", "bob")]
+    assert "value" in await ask(ann, id=1, watch="idle")
+    assert "limit_reached" == (await ask(bob, id=1, watch="idle"))["error"]["code"]
+
+    await ann.send_json({"cancel": 1})
+    await ask(ann, id=2, send="tap", argument="x", number=1, operation="c" * 32)
+
+    assert "value" in await ask(bob, id=2, watch="idle")
+
+
+async def test_full_node_refuses_a_socket_and_a_sign_in_loses_its_oldest(site, monkeypatch):
+    monkeypatch.setattr(sockets, "SOCKETS_MAX", 8)
+    (ann, _), (bob, _) = await site.invite(), await site.invite("bob")
+    oldest, *others = [await site.open(ann) for _ in range(9)]
+
+    assert 4409 == await next_reply(oldest)
+    assert 1013 == await site.open(bob)
+    assert "value" in await ask(others[0], id=1, call="tap", argument="x")
+
+
+async def test_message_above_one_mebibyte_or_of_an_unknown_kind_closes_the_socket(site):
+    code, _ = await site.invite()
+    text = "x" * (2**20 - len(json.dumps({"id": 1, "call": "tap", "argument": ""})))
+
+    assert len(text) == (await ask(await site.open(code), id=1, call="tap", argument=text))["value"]
+    with contextlib.suppress(ConnectionError):  # the node may close before the message is written
+        assert not isinstance(await ask(await site.open(code), id=1, call="tap", argument=text + "x"), dict)
+    assert 1008 == await ask(await site.open(code), id=1, invoke="till")
+    assert ["ann"] == taps
+
+
+async def test_loopback_gets_only_files_and_no_secret_is_logged(site, caplog):
+    async with site.client.get(site.url("/")) as page:
+        assert "<p>inn" == await page.text()
+        assert "nosniff" == page.headers["X-Content-Type-Options"]
+        assert "frame-ancestors 'self'" == page.headers["Content-Security-Policy"]
+    for path, status in {"/": 304, "/mesh/v1/status": 404, "/mesh/socket": 400}.items():
+        async with site.client.get(site.url(path), headers={"If-None-Match": 'W/"e1"'}) as response:
+            assert status == response.status
+    with pytest.raises(aiohttp.WSServerHandshakeError):
+        await site.client.ws_connect(site.url("/mesh/socket"), protocols=["crdtmesh.2", "secret"])
+
+    assert "secret" not in caplog.text
