@@ -1,0 +1,1 @@
+"""A restaurant whose waiters, kitchen and office use phones."""
