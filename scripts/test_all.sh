@@ -38,9 +38,10 @@ stage "stores" e2e "${NOT_LONG[@]}" tests/stores
 stage "previous release, planted check" "$PYTHON" -m tests.previous --planted
 beside web env PYTHON="$(realpath -s "$PYTHON")" tests/page/run.sh
 stage "kubernetes" kubernetes
-stage "examples" pytest examples/shop examples/farm
+stage "examples" pytest examples/shop examples/farm examples/restaurant
 stage "ordinary programs" pytest -n logical --dist worksteal "${NOT_LONG[@]}" tests/programs
 stage "web UI" finish web
+stage "phones" env PYTHON="$(realpath -s "$PYTHON")" tests/page/phones/run.sh
 stage "sdks" sdks
 stage "editors" finish editors
 stage "slow seeds" finish seeds
