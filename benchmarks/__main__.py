@@ -35,7 +35,6 @@ BENCHMARKS: Final = (
     "bursts",
     "overload",
     "large_mesh",
-    "everyday",
     "actor_calls",
     "key_value",
     "failover",

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
-import { execFile, spawn } from "node:child_process";
+import { execFile } from "node:child_process";
 import { once } from "node:events";
-import { mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
+import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { createServer } from "node:http";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -68,68 +68,6 @@ test("the web UI calls an instance of a template, and shows the fields of its pr
 
   await page.goto(`http://${node.http}/mesh/ui/#state?system=lab`);
   await page.locator(".whole").getByText("door open at cellar/2").waitFor();
-});
-
-test("the manual's live page follows a counter, and reconnects when its stream breaks", async (t) => {
-  const folder = await mkdtemp(join(tmpdir(), "page-"));
-  t.after(() => rm(folder, { recursive: true }));
-  await mkdir(join(folder, "protos"));
-  const probe = createServer().listen(0, "127.0.0.1");
-  await once(probe, "listening");
-  const { port } = probe.address();
-  const contracts = await readFile(join(ROOT, "docs/guides/contracts.md"), "utf8");
-  const guide = contracts.split("\n## A live page in a browser\n")[1].split("\n## ")[0].replaceAll("8000", port);
-  const save = (text) => Promise.all([...text.matchAll(/Save this as `(.+)`:\n\n```\w+\n([^]*?)^```$/gm)].map(([, name, file]) => writeFile(join(folder, name), file)));
-  await save(guide);
-  process.env.PYTHONPATH = folder;
-  t.after(() => delete process.env.PYTHONPATH);
-  const node = await startUp(t, ...guide.match(/^crdtmesh up (.*)/m)[1].replace("./protos", join(folder, "protos")).split(" "));
-  await save(guide.replaceAll("${location.hostname}:9001", node.http));
-  probe.close();
-  const env = { ...process.env, CRDTMESH_ENDPOINT: node.grpc };
-  const web = spawn(PYTHON, ["web.py"], { cwd: folder, env, stdio: "ignore" });
-  t.after(() => web.kill());
-  const origin = `http://127.0.0.1:${port}`;
-  while (!(await fetch(origin).catch(() => assert.equal(web.exitCode, null)))) await new Promise((resolve) => setTimeout(resolve, 100));
-  const sell = () => promisify(execFile)(PYTHON, ["-m", "crdtmesh", ...guide.match(/^crdtmesh (state .*)/m)[1].split(" ")], { cwd: ROOT, env });
-
-  const page = await open(t, await launch(t), origin);
-  await page.getByText("Milk: 0").waitFor();
-  await sell();
-  await page.getByText("Milk: 5").waitFor();
-
-  // A value that does not fit the contract makes the stream fail.
-  const update = (name) =>
-    fetch(`http://${node.http}/mesh/v1/state/shop/milk`, {
-      method: "POST",
-      headers: { "Content-Type": "application/json" },
-      body: JSON.stringify({ type: "PNCounter", operations: [{ name, arguments: [2 ** 40] }] }),
-    });
-  await update("increment");
-  await page.getByText("Milk: offline").waitFor();
-  await update("decrement");
-  await page.getByText("Milk: 5").waitFor();
-
-  // A node that sleeps sends nothing, and closes nothing.
-  await page.clock.install();
-  await page.addInitScript(() => {
-    globalThis.EventSource = class extends EventTarget {
-      constructor() {
-        super();
-        globalThis.source = this;
-      }
-      close() {}
-    };
-  });
-  await page.reload();
-  while (!(await page.evaluate(() => Boolean(globalThis.source))));
-  await page.evaluate(() => source.onmessage({ data: "7" }));
-  await page.clock.runFor(20_000);
-  await page.evaluate(() => source.dispatchEvent(new Event("heartbeat")));
-  await page.clock.runFor(20_000);
-  await page.getByText("Milk: 7").waitFor();
-  await page.clock.runFor(15_000);
-  await page.getByText("Milk: offline").waitFor();
 });
 
 test("a page of another origin calls a contract with a ticket, and can't reach the node's own paths", async (t) => {

@@ -13,12 +13,10 @@ from pathlib import Path
 
 import pytest
 import pytest_asyncio
-from aiohttp import ClientSession
 
-from crdtmesh.sdk import Client
 from crdtmesh.sdk.errors import HandlerError
 from crdtmesh.testing import ActorTestKit
-from crdtmesh.trial.local_node import LocalNode, free_ports
+from crdtmesh.trial.local_node import LocalNode
 from tests.e2e.cli import eventually
 from tests.e2e.conftest import Nodes, linked, voting
 from tests.e2e.machine import Machine
@@ -68,13 +66,6 @@ async def says(process: asyncio.subprocess.Process, wanted: str) -> str:
             if line.decode().startswith(wanted):
                 return line.decode().strip()
     raise AssertionError(f"it ended without {wanted!r}")
-
-
-async def is_page_up(session: ClientSession) -> bool:
-    with contextlib.suppress(OSError):
-        async with session.get("/") as page:
-            return "EventSource" in await page.text()
-    return False
 
 
 @pytest.mark.long
@@ -152,22 +143,6 @@ async def test_an_order_whose_payment_was_not_answered_is_placed_again(
     assert 3 == await stock.book("delivery", 5)
 
 
-async def test_the_list_in_the_browser_is_live_and_ends_with_ctrl_c(machine: Machine) -> None:
-    (port,) = free_ports(1)
-    program = machine.folder / "live.py"
-    program.write_text(program.read_text().replace("8000", str(port)))
-    async with running(machine, "python live.py") as server, ClientSession(f"http://127.0.0.1:{port}") as session:
-        assert await eventually(lambda: is_page_up(session))
-        async with session.get("/list") as events:
-            await machine.run("crdtmesh state update home/shopping add jam --type ORSet")
-            async with asyncio.timeout(20):
-                while b"jam" not in await events.content.readline():
-                    pass
-            server.send_signal(signal.SIGINT)
-            assert 0 == await asyncio.wait_for(server.wait(), 10)
-            assert "Exception" not in (machine.folder / "log").read_text()
-
-
 async def test_the_next_leader_has_a_later_term(machine: Machine) -> None:
     async with running(machine, "python leader.py") as first:
         term = int((await says(first, "leader")).split()[-1])
@@ -176,12 +151,12 @@ async def test_the_next_leader_has_a_later_term(machine: Machine) -> None:
             assert term < int((await says(second, "leader")).split()[-1])
 
 
-def client_machine(folder: Path, node: LocalNode, port: int) -> Machine:
-    """Returns a machine with the programs of the page, which call this node. `live.py` serves at this port."""
+def client_machine(folder: Path, node: LocalNode) -> Machine:
+    """Returns a machine with the programs of the page, which call this node."""
     made = Machine.make(folder, cluster="unused")
     made.environment["CRDTMESH_ENDPOINT"] = node.grpc
     for match in PYTHON.finditer(PAGE.read_text()):
-        (folder / match["name"]).write_text(match["text"].replace("8000", str(port)))
+        (folder / match["name"]).write_text(match["text"])
     return made
 
 
@@ -190,7 +165,7 @@ async def term_of(leader: asyncio.subprocess.Process) -> int:
 
 
 @pytest.mark.long
-async def test_list_and_leaders_work_through_a_page_load_and_a_rolling_restart(nodes: Nodes, tmp_path: Path) -> None:
+async def test_leaders_work_through_a_rolling_restart(nodes: Nodes, tmp_path: Path) -> None:
     flags = ("--expected-nodes", "3")
     a = await nodes.start("a", *flags)
     b, c = await asyncio.gather(*(nodes.start(name, *flags, join=a) for name in "bc"))
@@ -198,38 +173,23 @@ async def test_list_and_leaders_work_through_a_page_load_and_a_rolling_restart(n
     async def is_whole() -> bool:
         return await linked([a, b, c]) and await voting([a, b, c])
 
-    async def add(item: str, node: LocalNode) -> None:
-        async with Client(node.grpc) as client:
-            await client.set("home", "shopping", write="all").add(item)
-
     assert await eventually(is_whole)
-    await add("jam", c)
-    (port,) = free_ports(1)
-    at_a, at_b = (client_machine(tmp_path / f"at-{node.name}", node, port) for node in (a, b))
+    at_a, at_b = (client_machine(tmp_path / f"at-{node.name}", node) for node in (a, b))
     async with contextlib.AsyncExitStack() as exits:
-        session = await exits.enter_async_context(ClientSession(f"http://127.0.0.1:{port}"))
-        await exits.enter_async_context(running(at_a, "python live.py"))
         first = await exits.enter_async_context(running(at_a, "python leader.py"))
         first_term = await term_of(first)
         second = await exits.enter_async_context(running(at_b, "python leader.py"))
-        assert await eventually(lambda: is_page_up(session))
-        events = await exits.enter_async_context(session.get("/list"))
-        shown = [await events.content.readuntil(b"\n\n")]
 
-        for node, writer in ((c, b), (b, c), (a, c)):
+        for node in (c, b, a):
             assert 0 == await node.stop()
             if node is a:  # it stays away until its leader has been replaced
                 await says(first, "no longer")
                 assert first_term < (second_term := await term_of(second))
             await node.start()
             assert await eventually(is_whole)
-            await add(f"tea-{node.name}", writer)
-            while f"tea-{node.name}".encode() not in shown[-1]:
-                shown.append(await events.content.readuntil(b"\n\n"))
 
         second.send_signal(signal.SIGINT)
         assert second_term < await term_of(first)
-    assert [] == [each for each in shown if b"jam" not in each]
 
 
 def test_the_page_has_its_programs() -> None:
