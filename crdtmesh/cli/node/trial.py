@@ -13,7 +13,7 @@ from typing import Final
 
 import click
 
-from crdtmesh.cli.node.browser import open_option, open_page
+from crdtmesh.cli.support.browser import open_option, open_page
 from crdtmesh.common.operating_system import termination_signals
 
 PORT_DEFAULT: Final = 9970

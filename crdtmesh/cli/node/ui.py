@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from crdtmesh.cli.node.browser import open_option, open_page
+from crdtmesh.cli.support.browser import open_option, open_page
 from crdtmesh.cli.support.client import client_command
 from crdtmesh.common.terminal_text import json_text
 

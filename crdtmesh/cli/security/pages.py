@@ -9,11 +9,11 @@ from typing import Any
 import click
 lazy import segno
 
-from crdtmesh.cli.actors.templates import script_files
-from crdtmesh.cli.node.browser import open_page
 from crdtmesh.cli.security.token_reach import uninformed_among
+from crdtmesh.cli.support.browser import open_page
 from crdtmesh.cli.support.client import client_command, fail, split_name
 from crdtmesh.cli.support.options import format_option
+from crdtmesh.cli.support.page_script import script_files
 from crdtmesh.cli.support.tables import echo, echo_table
 from crdtmesh.common.networks import is_loopback_url
 from crdtmesh.errors import ConfigError

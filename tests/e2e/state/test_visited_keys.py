@@ -112,6 +112,7 @@ COMMANDS = (
 )
 
 OTHER_COMMANDS = {
+    "they need a page, and read only its sign-ins": ("pages invite", "pages list", "pages revoke"),
     "answer about all states": (
         *("sql", "mirror", "import spawn", "state restore", "table export", "table import"),
         *("actors check", "actors migrate", "actors rebuild", "calls forget"),
