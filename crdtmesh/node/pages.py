@@ -72,6 +72,16 @@ def as_tokens(sign_ins: Sequence[SignIn]) -> list[TokenEntry]:
     return [TokenEntry(name=each.holder.name, role="page", hash=each.id, expires_s=each.expires_s) for each in sign_ins]
 
 
+def check_folder(config: NodeConfig) -> None:
+    """Refuses an unusable `www` before the node opens its store or joins a mesh.
+
+    Raises:
+        ConfigError: the folder cannot be served.
+    """
+    if config.www is not None:
+        _folder(config, config.www).read()
+
+
 class NodePages:
     """Builds the parts of `edge.pages`, and keeps the listener's files, certificate and address current.
 
@@ -118,7 +128,7 @@ class NodePages:
             if self._revoked is not None:
                 closing.callback(start_task(self._withdraw_url(), name="page url").cancel)
             return
-        folder = Folder(config.www, (config.data_path, config.identity.path))
+        folder = _folder(config, config.www)
         files, certificate = await asyncio.to_thread(folder.state), config.www_certificate
         release = await asyncio.to_thread(folder.read)
         listener = self._listener = PageListener(self.sockets, release, certificate)
@@ -264,6 +274,10 @@ class NodePages:
         if self._problems.get(setting) != str(error):
             self._problems[setting] = str(error)
             logs.event(_LOG, logging.ERROR, "page.not_reloaded", reason=str(error))
+
+
+def _folder(config: NodeConfig, www: Path) -> Folder:
+    return Folder(www, (config.data_path, config.identity.path))
 
 
 def _log_release(release: Release) -> None:

@@ -180,7 +180,7 @@ for (const language of ["go", "typescript"]) test(`a new project in ${language} 
 
 test("a project's page works as Vite builds it, and as Vite serves it", async () => {
   const project = join(process.env.PROJECTS, "vite/inn");
-  const config = { root: "www", build: { outDir: "../dist" }, server: { proxy: { "/mesh/": { target: "http://127.0.0.1:9080", ws: true } } } };
+  const config = { root: "www", build: { outDir: "../dist", emptyOutDir: true }, server: { proxy: { "/mesh/": { target: "http://127.0.0.1:9080", ws: true } } } };
   writeFileSync(join(project, "vite.config.mjs"), `export default ${JSON.stringify(config)}`);
   writeFileSync(join(project, "crdtmesh.toml"), readFileSync(join(project, "crdtmesh.toml"), "utf8").replace('"www"', '"dist"'));
   execFileSync("node_modules/.bin/vite", ["build"], { cwd: project });

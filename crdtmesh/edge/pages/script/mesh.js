@@ -395,6 +395,8 @@ class Connection {
   /** @type {Status['state']} the state while there is no link */
   #state = 'connecting'
   #dialling = Promise.resolve()
+  #reporting = Promise.resolve()
+  #isReportDue = false
   #lookedMs = -Infinity
   #failures = 0
   #woken = Promise.withResolvers()
@@ -420,8 +422,18 @@ class Connection {
     return this.#wake()
   }
 
-  /** Calls the listeners for which the status has changed. */
-  async report() {
+  /** Calls the listeners for which the status has changed. A burst of changes shares one reading of the queue. */
+  report() {
+    const report = () => {
+      this.#isReportDue = false
+      return this.#report()
+    }
+    if (!this.#isReportDue) this.#reporting = this.#reporting.then(report, report)
+    this.#isReportDue = true
+    return this.#reporting
+  }
+
+  async #report() {
     const [calls, [known, release]] = await Promise.all([this.store.calls(), this.store.load('holder', 'release')])
     const hello = this.link?.hello
     /** @type {(call: StoredCall) => QueuedCall} */

@@ -4,10 +4,14 @@ import asyncio
 import contextlib
 import json
 import time
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import aiohttp
 import pytest
 
+from crdtmesh.edge.grpc_api import pages
+from crdtmesh.edge.grpc_api.calls.failures import Failed
 from crdtmesh.edge.pages import sign_ins, sockets
 from crdtmesh.edge.pages.files import File, Release
 from crdtmesh.edge.pages.listener import PageListener
@@ -16,6 +20,7 @@ from crdtmesh.edge.pages.sockets import PageSockets
 from crdtmesh.edge.policies import Policies
 from crdtmesh.sdk import Context, System, action
 from crdtmesh.testing import ActorTestKit
+from crdtmesh.wire.gen.crdtmesh.v1.pages_pb2 import InvitePageRequest
 
 pytestmark = pytest.mark.slow
 
@@ -195,3 +200,20 @@ async def test_loopback_gets_only_files_and_no_secret_is_logged(site, caplog):
         await site.client.ws_connect(site.url("/mesh/socket"), protocols=["crdtmesh.2", "secret"])
 
     assert "secret" not in caplog.text
+
+
+async def test_invitation_is_refused_at_the_limit_of_sign_ins_until_one_ends(site, monkeypatch):
+    monkeypatch.setattr(pages, "SIGN_INS_MAX", 1)
+    node = asyncio.get_running_loop().create_future()
+    node.set_result(AsyncMock())
+    parts = SimpleNamespace(sign_ins=site.sign_ins, calls=site.sockets.calls, urls=list)
+    servicer, context = pages.PagesServicer(node, parts, "inn"), SimpleNamespace(time_remaining=lambda: None)
+    request = InvitePageRequest(holder="bob", template="waiter", url="HTTPS://Inn.example:443/")
+    invite = pages.PagesServicer.Invite.__wrapped__
+    _, first = await site.invite()
+
+    with pytest.raises(Failed, match="there are 1 sign-ins"):
+        await invite(servicer, request, context)
+    site.revoked.add(first.id)
+
+    assert (await invite(servicer, request, context)).link.startswith("https://inn.example/#link=")
