@@ -13,6 +13,7 @@ from crdtmesh.common.row_schemas import Schema, merged, named_schemas
 from crdtmesh.common.state_formats import StateFormat
 from crdtmesh.sdk.errors import DefinitionError
 from crdtmesh.sdk.handles.row_format import RowFormat
+from crdtmesh.sdk.handles.row_operands import class_schema
 from crdtmesh.sdk.stored_states.state_schema import state_schema
 from crdtmesh.sdk.values.conversions import TEXT_FORMATS
 from crdtmesh.wire.model_notes import is_model
@@ -74,12 +75,13 @@ class RowDeclarations:
         """The fields whose values can add nothing to their schemas, unlike those of the type `Any` or `dict`."""
         return frozenset(name for name, each in self.schemas.items() if each.keys() & {"format", "type", "properties"})
 
-    def reading_schema(self, stored_name: str, operands: Iterable[Any]) -> str:
+    def reading_schema(self, attribute: str, operands: Iterable[Any]) -> str:
         """Returns a field's schema for one query, as JSON. If the handle names no format, an operand's type does."""
-        schema = self.schemas.get(stored_name, {})
-        found: Schema = {key: schema[key] for key in ("format", "anyOf", "default") if key in schema}
+        schema = class_schema(self._rows, attribute)
+        declared = self.schemas.get(self._rows.stored_name(attribute), {})
+        found = schema | {key: declared[key] for key in ("format", "anyOf") if key in declared}
         for operand in () if "format" in found else operands:
-            if name := "duration" if isinstance(operand, dt.timedelta) else _schema_of(operand).get("format"):
+            if name := _schema_of(operand).get("format"):
                 return json.dumps(merged(found, {"format": name}))
         return json.dumps(found)
 

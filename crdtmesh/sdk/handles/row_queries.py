@@ -6,7 +6,7 @@ from typing import Any, Literal, TypeAlias
 from crdtmesh.sdk.entries.selections import select_request
 from crdtmesh.sdk.handles.row_declarations import RowDeclarations
 from crdtmesh.sdk.handles.row_format import RowFormat
-from crdtmesh.sdk.values.conversions import json_value
+from crdtmesh.sdk.handles.row_operands import stored_operand
 from crdtmesh.wire import payloads
 from crdtmesh.wire.gen.crdtmesh.v1.state_pb2 import SelectRequest
 
@@ -31,15 +31,17 @@ class RowQueries:
         plain = []
         for name, operator, value in map(_checked, conditions):
             (field,) = self._rows.stored_names([name])
-            operands.setdefault(field, []).extend(value if operator == "in" else [value])
-            plain.append((field, operator, json_value(value)))
+            values = value if operator == "in" else [value]
+            operands.setdefault(name, []).extend(values)
+            stored = [stored_operand(self._rows, name, each) for each in values]
+            plain.append((field, operator, stored if operator == "in" else stored[0]))
         request = select_request(self._names, plain, limit=limit)
         for name in [order] if isinstance(order, str) else order:
             (field,) = self._rows.stored_names([name.removeprefix("-")])
             request.order.add(field=field, descending=name.startswith("-"))
-            operands.setdefault(field, [])
-        for field, values in operands.items():
-            request.formats[field] = self._declarations.reading_schema(field, values)
+            operands.setdefault(name.removeprefix("-"), [])
+        for name, values in operands.items():
+            request.formats[self._rows.stored_name(name)] = self._declarations.reading_schema(name, values)
         request.known.extend(self._rows.known or () if operands else ())
         return request
 

@@ -76,6 +76,18 @@ def generated_keys(annotation: Any) -> set[str]:
     return {field.key for field in _fields(annotation, None) if _is_generated(field)}
 
 
+def declared_default(annotation: Any, attribute: str) -> Any:
+    """Returns the default of a record's field, and may call its factory. It is `MISSING` unless it is a constant."""
+    field = dict(zip(bound_field_types(annotation), _fields(annotation, None), strict=True))[attribute]
+    if field.factory is None:
+        return field.default
+    info = pydantic_fields(class_of(annotation)).get(attribute)
+    if _is_generated(field) or getattr(info, "default_factory_takes_validated_data", False):
+        return _NONE
+    default = field.factory()
+    return default if default == field.factory() else _NONE
+
+
 class _SchemaWriter:
     def __init__(self, requires_only_generated: bool) -> None:
         self._requires_only_generated = requires_only_generated

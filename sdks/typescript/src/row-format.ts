@@ -2,6 +2,7 @@
 
 import { type MeshError, notApplied } from './errors.js'
 import { type FieldFormat, schemaOf } from './row-declarations.js'
+import { tagged } from './tagged-json.js'
 import { copyOf, identity, type Value } from './values.js'
 
 /** A row by its stored names. */
@@ -112,9 +113,11 @@ export class RowFormat<T extends object> {
     return this.some(Object.fromEntries(changed) as Partial<T>)
   }
 
-  /** Returns a field's schema for a query. A row that lacks a field without a default reads as null there. */
+  /** Returns a field's schema for a query. Unlike a declaration, it has every default, also null, bytes and bigints. */
   readingSchema(stored: string): string {
-    return JSON.stringify({ default: null, ...JSON.parse(this.schemas.get(stored) ?? '{}') })
+    const [name] = [...this.#storedNames].find(([, each]) => each === stored) ?? ['']
+    const initial = tagged(this.#defaults.get(name) ?? null)
+    return JSON.stringify({ ...JSON.parse(this.schemas.get(stored) ?? '{}'), default: initial })
   }
 
   invalid(problem: string): MeshError {

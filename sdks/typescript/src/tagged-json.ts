@@ -1,7 +1,8 @@
-/** Reads the JSON of a query's rows, which has tags for bytes and infinities, and integers of 64 bits. */
+/** Reads and writes the JSON of a query, which has tags for bytes and infinities, and integers of 64 bits. */
 
-import type { Fields } from './row-format.js'
 import type { Value } from './values.js'
+
+type Fields = Readonly<Record<string, Value>>
 
 const TAG = /^\$+(bytes|float)$/
 
@@ -9,6 +10,19 @@ const TAG = /^\$+(bytes|float)$/
 export function rowsIn(text: string): Fields[] {
   const rows: Fields[] = /\d{16}/.test(text) ? JSON.parse(text, withBigInts) : JSON.parse(text)
   return text.includes('"$') ? rows.map(untaggedFields) : rows
+}
+
+/** Returns a value in the form that `JSON.stringify` writes without a loss. */
+export function tagged(value: unknown): unknown {
+  if (value instanceof Number) return tagged(Number(value))
+  if (typeof value === 'bigint') return JSON.rawJSON(String(value))
+  if (value === Infinity || value === -Infinity) return { $float: String(value) }
+  if (typeof value !== 'object' || value === null) return value
+  if (value instanceof Uint8Array) return { $bytes: Buffer.from(value).toString('base64') }
+  if (Array.isArray(value)) return value.map(tagged)
+  const entries = Object.entries(value)
+  const keyOf = (name: string) => (entries.length === 1 && TAG.test(name) ? `$${name}` : name)
+  return Object.fromEntries(entries.map(([name, item]) => [keyOf(name), tagged(item)]))
 }
 
 function withBigInts(_: string, value: unknown, context?: { source?: string }): unknown {
