@@ -104,6 +104,11 @@ test("a table is sorted, filtered, paged, followed and edited", async (t) => {
     await press(page, "Edit it in its table");
     assert.equal(await form.getByLabel("built").inputValue(), "2019");
   });
+
+  await t.test("keys of both numbers and text go by their text", async () => {
+    await write("insert", [{ id: "0a", built: 1 }]);
+    await keysAre(page, "0a", 1, 10);
+  });
   assert.deepEqual(page.faults, []);
 });
 

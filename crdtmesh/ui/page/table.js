@@ -27,7 +27,7 @@ async function* pages({ path, node, where, order, keyField, offset }, signal) {
     try {
       for await (const { rows } of eventsOf(`${path}/follow?${query}`, signal)) yield { rows: rows.slice(0, size), size, hasMore: rows.length > size };
     } catch (error) {
-      if (error.code === "invalid_request" && ties.length) ties = []; // keys of both text and numbers have no order
+      if (error.code === "invalid_operation" && ties.length) ties = []; // keys of both text and numbers have no order
       else if (error.code === "limit_reached" && size === PAGE_ROWS) size = LARGE_PAGE_ROWS;
       else throw error;
     }
