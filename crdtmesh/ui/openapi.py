@@ -168,6 +168,7 @@ _QUERIES: Final[Mapping[str, Schema]] = {
     "read": {**_TEXT, "description": "local, to(N), majority or all: how many voters are read"},
     "write": {**_TEXT, "description": "local, to(N), majority or all: how many voters must store the write"},
     "prefix": _TEXT,
+    "start": {**_TEXT, "description": "begin at this key or the next one, unless `after` is given"},
     "after": {
         **_TEXT,
         "description": "resume after this: `next` of a response, or an event's id or sequence number; in a trim, "
@@ -255,7 +256,7 @@ def document(actors: Iterable[ActorInfo]) -> Schema:
             **_get(
                 "Entries, in pages",
                 _object(entries=_list(_ENTRY), next=_TEXT),
-                *("prefix", "parent", "after", "limit", "read"),
+                *("prefix", "parent", "start", "after", "limit", "read"),
             ),
             "post": _operation(
                 "Applies independent updates to many entries, such as the rows of the table in `parent`",

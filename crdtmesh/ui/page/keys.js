@@ -15,20 +15,22 @@ const rangesOf = (prefix) => [...new Set([prefix.replace("/", "\x1f"), prefix])]
 /** The table of an entry that is a row; otherwise empty. */
 export const tableOf = (entry) => (entry.type === "Row" ? splitKey(entry.key).parent : "");
 
-/** The node's page token for the first key after a table's rows. A space follows the unit separator. */
-const tokenAfter = (table) => btoa(String.fromCharCode(...new TextEncoder().encode(`${table} \0`))).replaceAll("+", "-").replaceAll("/", "_");
+/** The first possible key after a table's rows. A space follows the unit separator. */
+const keyAfter = (table) => `${table} `;
 
 /** Loads a page without the rows of tables, which have their own view and could fill thousands of pages. */
-async function loadWithoutRows({ node, system, start: { after } }) {
+async function loadWithoutRows({ node, system, start }) {
   const entries = [];
+  let next = start;
   do {
-    const page = await ask(`state/${encodeURIComponent(system)}?${new URLSearchParams({ node, after, limit: PAGE_SIZE })}`);
+    const query = new URLSearchParams({ node, after: next.after, start: next.key ?? "", limit: PAGE_SIZE });
+    const page = await ask(`state/${encodeURIComponent(system)}?${query}`);
     entries.push(...page.entries.filter((entry) => !tableOf(entry)));
     const table = page.next && page.entries.length > 0 && tableOf(page.entries.at(-1));
-    after = table ? tokenAfter(table) : page.next;
+    next = table ? { ...FIRST_PAGE, key: keyAfter(table) } : page.next && { range: 0, after: page.next };
     if (!table) break;
   } while (entries.length < PAGE_SIZE);
-  return { entries, next: after && { range: 0, after } };
+  return { entries, next };
 }
 
 /** Loads the page that begins at `start`. Returns its entries, and the start of the next page if there is one. */

@@ -108,6 +108,8 @@ async def test_a_list_comes_in_pages(api: Api) -> None:
     rest = await api.get(f"state/pages?limit=2&after={first['next']}")
     assert ["a", "b", "c"] == [entry["key"] for entry in first["entries"] + rest["entries"]]
     assert "" == rest["next"]
+    assert rest == await api.get(f"state/pages?start=a&after={first['next']}")
+    assert ["b", "c"] == [entry["key"] for entry in (await api.get("state/pages?start=b"))["entries"]]
     assert 400 == (await api.ask("GET", "state/pages?limit=0")).status
 
 
