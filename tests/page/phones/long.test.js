@@ -46,6 +46,7 @@ test("twenty pages open on 30,000 rows beside one that reads nothing, and leave 
   }
   t.diagnostic(`milliseconds until each page showed its rows: ${times}`);
 
+  for (const tab of pages[0].context().pages()) if (tab !== pages[0]) await tab.close(); // they would send its queue
   const refusals = await pages[0].evaluate(async () => {
     const refusal = (sent) => sent.then(() => "accepted", (error) => `${error.code}: ${error.message}`);
     const large = await refusal(mesh.send("order", "x".repeat(2 ** 20)));
