@@ -35,6 +35,7 @@ BENCHMARKS: Final = (
     "bursts",
     "overload",
     "large_mesh",
+    "everyday",
     "actor_calls",
     "key_value",
     "failover",

@@ -46,10 +46,11 @@ PAUSE: Final = Measure("Pause, s", "base_rate", "subject_rate", " s")
 
 
 class Table(NamedTuple):
-    """The columns of a table, and the title of each of its cases."""
+    """The columns of a table, the title of each of its cases, and the cores of the rows that do not name theirs."""
 
     measures: tuple[Measure, ...]
     titles: dict[str, str]
+    cores: str = COMPILED
 
 
 TABLES: Final = {
@@ -84,6 +85,19 @@ TABLES: Final = {
     "latency": Table((LATENCY, CPU), {"single_increment": "Increment", "blocking_read": "Read, blocking client"}),
     "locks": Table((RATE, LONGEST), {"locks": "Acquire and release"}),
     "queues": Table((RATE, CPU, FIXED_RATE_P99), {"dramatiq_jobs": "Jobs", "nats_messages": "Durable messages"}),
+    "everyday": Table(
+        (RATE, CPU),
+        {
+            "named_calls": "Calls of one single-writer actor, each with an operation id",
+            "named_shared_calls": "The same for an actor with CRDT state",
+            "durable_calls": "Durable calls of one single-writer actor",
+            "cluster_jobs": "Jobs",
+            "row_insertions": "Insertions of rows",
+            "row_edits": "Edits of one field",
+            "queries": "Queries for the top 20 of 200 matches in 20,000 rows, one in flight",
+        },
+        PLAIN,
+    ),
     "failover": Table(
         (PAUSE,),
         {
@@ -112,6 +126,11 @@ _PEER_NAMES: Final = {
     "ray": "Ray, which stores nothing",
     actor_calls.SYNCED_RAY: "Ray with one `fdatasync`",
     "restate": "Restate",
+    "plain_call": "a plain call",
+    "plain_shared_call": "a plain call",
+    "stateless_call": "a stateless call",
+    "register_write": "a write of a register",
+    "row_read": "a read of one row",
     None: "none",
 }
 
@@ -189,9 +208,10 @@ def _cell(line: Fields, measure: Measure) -> str:
 def _comparisons(runs: Sequence[Run], table: Table) -> str:
     rows = []
     for case, title in table.titles.items():
-        if not _lines(runs, case):
+        if not _lines(runs, case, table.cores):
             rows.append([title, "", *[ABSENT] * len(table.measures)])
-        for cores, label in ((COMPILED, title), (PLAIN, f"{title}, plain cores")):
+        for cores in dict.fromkeys((table.cores, PLAIN)):
+            label = title if cores == table.cores else f"{title}, plain cores"
             for position, line in enumerate(_lines(runs, case, cores)):
                 rows.append(["" if position else label, _peer(line), *(_cell(line, each) for each in table.measures)])
     return _table(("Work", "Peer", *(each.title for each in table.measures)), rows)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import Final
 
-from benchmarks import actor_calls, key_value, large_mesh, peers, shared_state, volume
+from benchmarks import actor_calls, everyday, key_value, large_mesh, peers, shared_state, volume
 
 COMPILED: Final = "compiled"
 PLAIN: Final = "plain"
@@ -76,6 +76,7 @@ STEPS: Final = (
     _key_value("reads"),
     _key_value("compare_and_set"),
     _with_plain_cores(Step("jobs", "other_systems", ("dramatiq_jobs",), peers.DRAMATIQ)),
+    Step("everyday", "everyday", everyday.CASES, cores=(PLAIN,), pairs=5),
     _failover("writer_crash", peers.ETCD),
     _partition("writer_partition"),
     _failover("writer_silence", peers.ETCD),
