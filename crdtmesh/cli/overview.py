@@ -33,7 +33,7 @@ GROUPS: Final = {
         "state": ("state.state", "Read, change and watch replicated state."),
         "sync": ("state.sync", "Wait until the node has every member's earlier writes."),
         "stream": ("state.stream", "Append to, read, follow and trim streams of records."),
-        "table": ("state.table", "Import and export the rows of a table, and correct its formats."),
+        "table": ("state.table", "List tables, import and export their rows, and correct their formats."),
         "sql": ("state.sql", "Query a system's state with SQL."),
         "mirror": ("state.mirror", "Copy a system's state into an SQLite file."),
         "import": ("state.imports", "Import the states of Spawn's actors."),

@@ -69,8 +69,9 @@ class Page:
             CallError: the page would show the call as failed.
         """
         operation, was_unknown = operation_id or secrets.token_hex(16), False
+        retries_left = self._retries
         async with self._queue:
-            for retries_left in range(self._retries, -1, -1):
+            while True:
                 self._number += 1
                 request = Send(1, action, _as_json(argument), self._number, operation)
                 session = await self._connect()
@@ -80,9 +81,9 @@ class Page:
                 is_unknown = failure["outcome"] == "unknown"
                 was_unknown = was_unknown or is_unknown
                 if not retries_left or not failure["transient"] or (is_unknown and not idempotent):
-                    break
+                    raise _error_of(failure | ({"outcome": "unknown"} if was_unknown else {}))
+                retries_left -= 1
                 await asyncio.sleep(_PAUSE_S)
-        raise _error_of(failure | ({"outcome": "unknown"} if was_unknown else {}))
 
     async def call(self, action: str, argument: Any = None) -> Any:
         """Makes one call, and returns its result.

@@ -76,8 +76,8 @@ class Kitchen:
     @action
     async def waiting(self, ctx: Context[None]) -> AsyncIterator[list[Line]]:
         """Yields what is still to be served, the oldest first."""
-        conditions = ("served", "=", False), ("void", "=", False), ("closing", "=", 0)
-        async for rows in lines(ctx).follow(*conditions, order="at"):
+        results = lines(ctx).follow(("served", "=", False), ("void", "=", False), ("closing", "=", 0), order="at")
+        async for rows in results:
             yield rows
 
     @action

@@ -5,7 +5,7 @@ from datetime import datetime
 from decimal import Decimal
 from typing import Any
 
-from crdtmesh.sdk import Context, Table
+from crdtmesh.sdk import Awaited, Context, Table
 
 SYSTEM = "restaurant"
 
@@ -50,13 +50,13 @@ class Closing:
     by_waiter: dict[str, int]
 
 
-def dishes(ctx: Context[Any]) -> Table[Dish]:
+def dishes(ctx: Context[Any]) -> Table[Awaited, Dish]:
     return ctx.client.table(SYSTEM, "menu", of=Dish)
 
 
-def lines(ctx: Context[Any]) -> Table[Line]:
+def lines(ctx: Context[Any]) -> Table[Awaited, Line]:
     return ctx.client.table(SYSTEM, "lines", of=Line)
 
 
-def closings(ctx: Context[Any]) -> Table[Closing]:
+def closings(ctx: Context[Any]) -> Table[Awaited, Closing]:
     return ctx.client.table(SYSTEM, "closings", of=Closing)

@@ -85,7 +85,7 @@ class Story:
     def owner(self) -> str:
         """Returns the node at which the ledger is active."""
         active = {node: self.engine(node).runtime._turns.state_access.activations for node in self.cluster.names}
-        return next(node for node, keys in active.items() if any("ann" in key.key for key in keys))
+        return str(next(node for node, keys in active.items() if any("ann" in key.key for key in keys)))
 
     def page_count(self) -> int:
         """Returns the number of journal pages at all nodes."""

@@ -9,7 +9,7 @@ from crdtmesh.replication.update import Update, UpdateResult
 from crdtmesh.runtime.kernel.kernel import Kernel
 from crdtmesh.runtime.records.records import Activation
 from crdtmesh.runtime.state.id_moves import IdMoves, Step
-from crdtmesh.runtime.state.state_lineage import NO_LINEAGE, Lineage
+from crdtmesh.runtime.state.state_lineage import Lineage
 from crdtmesh.runtime.turns.deduplication import replays
 from crdtmesh.runtime.turns.deduplication.deduplication import RUN, Deduplication
 from crdtmesh.runtime.turns.writes import ballot_writes
@@ -78,7 +78,11 @@ def expire_held_pages(patch: Patch) -> None:
 def replay_the_latest_result(patch: Patch) -> None:
     """Violates: a retry gets the result of the write that took effect."""
     original = replays.stored_answer
-    patch.setattr(replays, "stored_answer", lambda *arguments: original(*arguments[:5], NO_LINEAGE))
+    patch.setattr(
+        replays,
+        "stored_answer",
+        lambda replica, turn, key, known_id, now_ms, _lineage: original(replica, turn, key, known_id, now_ms),
+    )
 
 
 def pipeline_one_id_twice(patch: Patch) -> None:

@@ -14,6 +14,7 @@ WAITS = {
     "edge/deletion.py": ["The paced messages before a deletion, whose handler may itself be deleting"],
     "edge/grpc_api/actors/answer_watch.py": ["A pause between two reads"],
     "edge/grpc_api/actors/history.py": ["A long poll, which returns an empty page"],
+    "edge/grpc_api/state/selection.py": ["A long poll, which returns the version that its caller has"],
     "engine/catch_up.py": [
         "The read before a deletion or the write of a row, which then fails if the entry is owed",
         "A joining node's read of operation ids, without which a retry is one at a node that lacks the first attempt",

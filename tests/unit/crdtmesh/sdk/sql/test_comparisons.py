@@ -50,7 +50,7 @@ ON_COLUMNS = [
     ("SELECT name FROM bill WHERE at = (SELECT min(at) FROM bill)", "a"),
     ("SELECT name FROM bill GROUP BY name HAVING max(total) > 100", "c"),
     ("SELECT name FROM bill WHERE coalesce(total, 0) < 10", "a"),
-    ("SELECT name FROM bill WHERE at < '2026-03-01T07'", "ab"),
+    ("SELECT name FROM bill WHERE at < '2026-03-01T07:00Z'", "ab"),
     ("SELECT name FROM bill WHERE line ->> '$.price' > 20", "bc"),
     ("SELECT name FROM bill ORDER BY json_extract(line, '$.price') DESC", "cba"),
     ("SELECT name FROM bill WHERE coalesce(total, 0) > cents * 2", "bc"),
@@ -78,7 +78,7 @@ def ask():
         ("SELECT name FROM bill WHERE total < ?", "a", [Decimal("9.50000000000000000001")]),
         ("SELECT name FROM bill GROUP BY name HAVING name > ? AND sum(total) > ?", "c", ["a", Decimal(100)]),
         ("SELECT name FROM bill WHERE at > ?", "c", [dt.datetime.fromisoformat("2026-03-01T09:00:00+02:00")]),
-        ("SELECT name FROM bill WHERE at > datetime('2026-03-01 05:00')", "bc", ()),
+        ("SELECT name FROM bill WHERE datetime(at) > datetime('2026-03-01 05:00')", "bc", ()),
     ],
 )
 def test_query_in_memory_compares_by_value(ask, query, names, parameters):
