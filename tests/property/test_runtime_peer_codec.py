@@ -29,6 +29,8 @@ EXTRAS = st.none() | st.builds(
     is_paced=st.just(False),  # likewise
     job_seed=st.just(""),  # the host's own node adds it
     forbids=st.none(),  # the caller's node checks it
+    relay_to=st.just(""),  # `peers` puts it into the metadata
+    delay_ms=st.just(0),  # only the node that stores the call uses it
 )
 CALLS = st.tuples(
     NUMBERS, ADDRESSES, NAMES, NAMES, st.binary(max_size=16), st.integers(min_value=0, max_value=(1 << 32) - 1), EXTRAS

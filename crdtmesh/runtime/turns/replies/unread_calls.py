@@ -4,6 +4,8 @@ The target's node answers as for a waiting route. The handler gets an ordinary e
 refusal on. If the handler then fails, the refusal is restored, so its work waits without using an attempt.
 """
 
+from typing import Final
+
 from crdtmesh.common.call_metadata import WAITING_METADATA
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.kernel.kernel import Kernel
@@ -12,6 +14,8 @@ from crdtmesh.runtime.origins import ATTEMPTS, Origin
 from crdtmesh.runtime.records.records import Turn
 from crdtmesh.runtime.turns.deduplication.waiting_routes import Wait, as_waiting, is_unreadable
 from crdtmesh.runtime.turns.replies.waiting_turns import waiting_turn
+
+_OF_STORED_WORK: Final = (*ATTEMPTS, Origin.NESTED, Origin.ROUTE)
 
 
 def as_unread(failure: CallFailure) -> CallFailure:
@@ -33,4 +37,4 @@ def for_handler(kernel: Kernel, turn: Turn, failure: CallFailure) -> CallFailure
 def waits_for_release(turn: Turn, failure: CallFailure) -> bool:
     """Whether a handler's failure is blamed on its unread nested call. A refusal or a final error is deliberate."""
     is_error = failure.code is ErrorCode.HANDLER_ERROR and not (failure.refusal or failure.is_final)
-    return turn.has_unread_call and is_error and turn.origin in (*ATTEMPTS, Origin.NESTED, Origin.ROUTE)
+    return turn.has_unread_call and is_error and turn.origin in _OF_STORED_WORK
