@@ -49,14 +49,15 @@ LIST_REPEATS = ("s[INDEX] = SMALL", "s *= SMALL", "s += s", "s[SLICE] = [SMALL, 
 
 
 class Statements:
-    """Fills in the words in capitals. Each NEW is a number that was not used before."""
+    """Fills in the words in capitals. Each NEW is a number that was not used before, or its text."""
 
-    def __init__(self, rng: random.Random) -> None:
+    def __init__(self, rng: random.Random, *, has_texts: bool = False) -> None:
         self._rng = rng
+        numbers = itertools.count(100)
         self._words = {
             "KEY": lambda: repr(rng.choice("abcdef")),
             "SET": lambda: f"set({rng.sample('abcdef', rng.randrange(5))})",
-            "NEW": itertools.count(100).__next__,
+            "NEW": lambda: repr(str(next(numbers))) if has_texts else next(numbers),
             "SMALL": lambda: rng.randrange(3),
             "INDEX": lambda: rng.randint(-6, 6),
             "STEP": lambda: rng.choice([1, 1, 2, -1, -2]),

@@ -36,6 +36,7 @@ SETS = templates.SET_READS + templates.SET_ADDS + templates.SET_REMOVALS + templ
 MAPS = templates.MAP_READS + templates.MAP_WRITES + templates.MAP_REMOVALS
 LISTS = templates.LIST_READS + templates.LIST_EDITS + templates.LIST_REPEATS
 FIELDS = {"a": [1], "b": [2], "d": [3]}
+TEXT_FIELDS = {"a": ["1"], "b": ["2"], "d": ["3"]}
 
 COMPARED = [
     *(Case(name, {"a", "b"}, SETS) for name in ("ORSet", "RWSet", "TwoPhaseSet")),
@@ -57,7 +58,7 @@ MERGED = [
         Case(name, {}, templates.MAP_WRITES + templates.MAP_REMOVALS)
         for name in ("LWWMap", "ORMultiMap", "JsonDocument")
     ),
-    Case("JsonDocument", {"o": FIELDS}, templates.MAP_WRITES + templates.MAP_REMOVALS, "s['o']"),
+    Case("JsonDocument", {"o": TEXT_FIELDS}, templates.MAP_WRITES + templates.MAP_REMOVALS, "s['o']"),
     Case("JsonDocument", {"l": [4, 2, 3, 1]}, templates.LIST_EDITS, "s['l']"),
     Case("JsonDocument", {"o": {"l": [[4, 2, 3, 1]]}}, templates.LIST_EDITS, "s['o']['l'][0]"),
 ]
@@ -102,7 +103,8 @@ def host_copy(case: Case, replica: State[Any]) -> Any:
 @pytest.mark.parametrize("seed", SEEDS)
 def test_partitioned_turns_converge_and_neither_double_nor_lose_elements(case: Case, seed: int) -> None:
     rng, table = random.Random(seed), ReplicaTable()
-    statements = Statements(rng)
+    # Replacing a number in a document's list edits that element, and of two such edits the later wins.
+    statements = Statements(rng, has_texts=case.type_name == "JsonDocument" and case.templates != templates.LIST_EDITS)
     replicas = [State(registry.get(case.type_name), table, replica_id=bytes([number]) * 16) for number in range(3)]
     if case.initial:
         document = JsonDocument()
