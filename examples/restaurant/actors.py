@@ -124,7 +124,8 @@ class Till:
             raise Refused("machine_missing", "A machine is off or unreachable, and may have payments") from error
         # The number advances last, so an interrupted closing is continued with the lines that it has marked.
         number = ctx.state.get("closings", 0) + 1
-        rows = [line for line in await lines(ctx).select(("closing", "in", [0, number])) if line.bill or line.void]
+        # A void line stays unmarked, because another node may be taking a payment for it.
+        rows = await lines(ctx).select(("closing", "in", [0, number]), ("bill", "!=", ""))
         if not rows:
             raise Refused("nothing_to_close", "Nothing has been paid since the last closing")
         await lines(ctx).update_many([line.id for line in rows], closing=number)

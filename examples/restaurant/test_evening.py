@@ -13,7 +13,7 @@ from crdtmesh.testing import ActorTestKit, Page, SimulatedCluster, simulated
 from . import actors
 from .actors import system
 from .printer import device
-from .tables import Dish
+from .tables import Dish, Line
 
 MENU = [Dish("soup", "Starters", "Soup", Decimal("6.50")), Dish("tea", "Drinks", "Tea", Decimal("2.10"))]
 
@@ -73,6 +73,28 @@ def test_table_is_served_pays_once_and_appears_in_the_closing(monkeypatch: pytes
             assert [each["by_waiter"] for each in await shown(owner, "closings")] == [{"ann": 860}]
             assert await shown(owner, "today") == {"by_waiter": {}, "unpaid": 0}
             assert [text.split()[-2:] for text in receipts] == [["TOTAL", "8.60"]] * 2
+
+    asyncio.run(evening())
+
+
+def test_payment_for_a_void_line_that_arrives_after_a_closing_counts_in_the_next(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    record_receipts(monkeypatch, "kit")
+
+    async def evening() -> None:
+        async with ActorTestKit.running(system) as kit:
+            await write_menu(kit)
+            ann, owner = kit.page("restaurant/waiter", "ann"), kit.page("restaurant/office", "owner")
+            soup, tea = [await ann.send("order", {"seat": "4", "dish": dish.id}) for dish in MENU]
+            await ann.send("pay", [soup])
+            await ann.send("void", tea)
+            await owner.send("close")
+
+            await kit.table("restaurant", "lines", of=Line).update(tea, bill="taken at another node")
+            await owner.send("close")
+
+            assert [each["cents"] for each in await shown(owner, "closings")] == [210, 650]
 
     asyncio.run(evening())
 
