@@ -6,9 +6,13 @@ import { createInterface } from "node:readline";
 import { chromium } from "playwright-core";
 import { FOLDER, kill, Machine, PATIENCE_MS, start, until } from "./lan.js";
 
-/** Runs in each page. `goOffline` lasts until `goOnline`, and `lose` names what the next queued call loses. */
+/**
+ * Runs in each page. `goOffline` lasts until `goOnline`, and `lose` names what the next queued call loses. With
+ * `missOwnNode`, the next socket to that call's node fails, and later ones are silent for as long as Chromium delays.
+ */
 function addFaults() {
   const sockets = new Set();
+  let ownUrl, ownDials = 0;
   globalThis.goOffline = () => {
     globalThis.isOffline = true;
     for (const socket of sockets) socket.close();
@@ -16,14 +20,19 @@ function addFaults() {
   globalThis.goOnline = () => (globalThis.isOffline = false);
   globalThis.WebSocket = class extends WebSocket {
     constructor(url, protocols) {
-      super(globalThis.isOffline ? url.replace(":9080", ":9081") : url, protocols);
+      const isOwn = globalThis.missOwnNode && !globalThis.isOffline && url === ownUrl;
+      super(globalThis.isOffline || (isOwn && !ownDials++) ? url.replace(":9080", ":9081") : url, protocols);
       sockets.add(this);
+      const silentUntil = performance.now() + (isOwn ? 3_500 : 0);
+      this.addEventListener("message", (event) => performance.now() < silentUntil && event.stopImmediatePropagation());
     }
 
     send(text) {
       const lost = "send" in JSON.parse(text) && globalThis.lose;
       if (lost !== "request") super.send(text);
-      if (lost) goOffline();
+      if (!lost) return;
+      ownUrl = this.url;
+      goOffline();
     }
   };
 }

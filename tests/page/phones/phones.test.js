@@ -39,6 +39,19 @@ test("without faults", { concurrency: true }, async (t) => {
       await page.context().close();
     }),
 
+    t.test("a call in flight does not fail if its node is the last to be reached after an outage", async () => {
+      const page = await phone.signIn(await inn.invite(bar, "jo"));
+      await page.evaluate(() => ((globalThis.lose = "request"), mesh.send("tap", { label: "outage" })));
+      await page.until(() => state.state === "offline");
+
+      await page.evaluate(() => ((globalThis.lose = undefined), (globalThis.missOwnNode = true), goOnline()));
+
+      await page.until(() => !state.unsent.length);
+      assert.deepEqual(await page.evaluate(() => state.failed), []);
+      assert.equal(await until(() => taps("outage")), 1);
+      await page.context().close();
+    }),
+
     t.test("a new link sends the queue only for the same holder", async () => {
       const [first, second, other] = await Promise.all(["dan", "dan", "eva"].map((holder) => inn.invite(bar, holder)));
       const page = await phone.signIn(first);

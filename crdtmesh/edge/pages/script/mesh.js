@@ -24,6 +24,8 @@ const SIGNED_OUT = 4401
 const REPLACED = 4409
 
 const DIAL_MS = 3_000
+// After many failed sockets, as during an outage of the Wi-Fi, Chromium delays each new one by up to 5 s.
+const THROTTLED_DIAL_MS = DIAL_MS + 5_000
 const SILENCE_MS = 6_000 // a node sends `hello` every 2 s
 const LOOK_AGAIN_MS = 10_000
 const BACKOFF_MS_MAX = 5_000
@@ -289,10 +291,11 @@ class Link {
   #lastId = 0
   /** @type {WebSocket | undefined} */
   #socket
-  #timer = setTimeout(() => this.end(), DIAL_MS)
+  #timer
 
   /** @param {string} url @param {string} credentials */
-  constructor(url, credentials) {
+  constructor(url, credentials, timeoutMs = DIAL_MS) {
+    this.#timer = setTimeout(() => this.end(), timeoutMs)
     this.url = url
     this.credentials = credentials
     /** @type {Promise<boolean>} whether the node has accepted it */
@@ -547,12 +550,16 @@ class Connection {
 
   async #dial() {
     const [urls = [], proposed, credentials] = await this.store.load('urls', 'proposed', 'credentials')
-    const attempt = (await this.store.head())?.attempt
+    const { attempt, idempotent } = (await this.store.head()) ?? {}
     const present = this.link
+    // A call that cannot be retried fails if its node seems gone. Only a patient dial beside a working link shows that,
+    // because the network may have returned between the sockets of a single dial.
+    const isAtStake = attempt && !idempotent
+    const timeoutMs = isAtStake && present ? THROTTLED_DIAL_MS : DIAL_MS
     const offers = [proposed?.credentials, credentials].filter(Boolean)
     const links = [...new Set([location.origin, ...urls])].flatMap((url) =>
       offers.map((each) =>
-        present && present.url === url && present.credentials === each ? present : new Link(url, each),
+        present && present.url === url && present.credentials === each ? present : new Link(url, each, timeoutMs),
       ),
     )
     // Only the session of the call in flight knows whether that call has run.
@@ -575,7 +582,8 @@ class Connection {
       return
     }
     if (!(await this.store.adopt(best))) return best.end()
-    if (attempt && attempt.session !== best.hello.session) await this.store.settle(attempt, IN_DOUBT)
+    const isSettled = attempt && attempt.session !== best.hello.session && (!isAtStake || present?.hasEnded === false)
+    if (isSettled) await this.store.settle(attempt, IN_DOUBT)
     if (best !== present && !best.hasEnded) this.#use(best)
     this.changed()
   }
