@@ -21,6 +21,7 @@ from crdtmesh.edge.pages.sockets import PageSockets
 from crdtmesh.edge.pages.urls import known_urls, publish_url
 from crdtmesh.edge.spawn_api import SpawnApi
 from crdtmesh.engine.engine import Engine
+from crdtmesh.engine.ports import CommitLost
 from crdtmesh.errors import ConfigError, StartError
 from crdtmesh.identity.keys import key_id
 from crdtmesh.identity.tokens import TokenEntry
@@ -30,6 +31,7 @@ from crdtmesh.node.security.revoked_tokens import RevokedTokens
 from crdtmesh.node.security.security import NodeSecurity
 from crdtmesh.node.warnings.table import Condition
 from crdtmesh.observability import logs
+from crdtmesh.persistence.node_files import NodeFiles
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.wire.gen.crdtmesh.v1.cluster_pb2 import Member
 lazy from crdtmesh.sdk.entries import json_values
@@ -58,13 +60,13 @@ class PageNode(Protocol):
         """The membership table, this node and the absent members included."""
 
 
-def sign_ins_of(engine: Engine, security: NodeSecurity) -> SignIns:
+def sign_ins_of(engine: Engine, files: NodeFiles, security: NodeSecurity) -> SignIns:
     """Returns the sign-ins that a node knows."""
 
     def keys() -> list[str]:
         return [""] if security.keyring is None else [*map(key_id, security.keyring.keys)]
 
-    return SignIns(engine, keys, lambda hashed: security.access.is_token_revoked(hashed))  # noqa: PLW0108 - set later
+    return SignIns(engine, files, keys, lambda hashed: security.access.is_token_revoked(hashed))  # noqa: PLW0108 - set later
 
 
 def as_tokens(sign_ins: Sequence[SignIn]) -> list[TokenEntry]:
@@ -96,13 +98,14 @@ class NodePages:
         self,
         node: PageNode,
         engine: Engine,
+        files: NodeFiles,
         security: NodeSecurity,
         api: SpawnApi,
         address: OwnAddress,
         revoked: RevokedTokens | None,
     ) -> None:
         self.url = ""
-        self.sign_ins = sign_ins_of(engine, security)
+        self.sign_ins = sign_ins_of(engine, files, security)
         self.calls = PageCalls(engine, api, security.access, lambda value: json_values.payload_json(value))  # noqa: PLW0108
         self.sockets = PageSockets(self.sign_ins, self.calls, self)
         self._node = node
@@ -117,13 +120,15 @@ class NodePages:
         self._hello_s = -math.inf
 
     async def start(self, closing: contextlib.AsyncExitStack) -> None:
-        """Opens the listener, if the node has a page.
+        """Binds keyless sign-ins to the gossip key, and opens the listener if the node has a page.
 
         Raises:
             ConfigError: the folder or the certificate cannot be used.
             StartError: the port is unavailable.
         """
         config = self._config
+        with contextlib.suppress(CommitLost, OSError, ReplicationError):  # the store is read-only until a restart
+            await self.sign_ins.bind_to_first_key()
         if config.www is None:
             if self._revoked is not None:
                 closing.callback(start_task(self._withdraw_url(), name="page url").cancel)

@@ -18,6 +18,9 @@ from crdtmesh.edge.pages.listener import PageListener
 from crdtmesh.edge.pages.sign_ins import Holder, SignIns
 from crdtmesh.edge.pages.sockets import PageSockets
 from crdtmesh.edge.policies import Policies
+from crdtmesh.persistence.node_files import NodeFiles
+from crdtmesh.runtime.errors import ErrorCode
+from crdtmesh.runtime.turns.outbox.outbox_calls import OutboxCalls
 from crdtmesh.sdk import Context, System, action
 from crdtmesh.testing import ActorTestKit
 from crdtmesh.wire.gen.crdtmesh.v1.pages_pb2 import InvitePageRequest
@@ -36,6 +39,11 @@ class Waiter:
         return len(text)
 
     @action
+    def tap_and_print(self, ctx: Context) -> None:
+        taps.append(ctx.actor)
+        ctx.effect("printer", "receipt", keep=True)
+
+    @action
     async def idle(self, ctx: Context):
         yield 1
         await asyncio.Event().wait()
@@ -46,9 +54,9 @@ class Site:
 
     is_revoked = False
 
-    def __init__(self, node, client):
+    def __init__(self, node, client, files):
         self.keys, self.revoked = ["first"], set()
-        self.sign_ins = SignIns(node.engine, lambda: self.keys, self.revoked.__contains__)
+        self.sign_ins = SignIns(node.engine, files, lambda: self.keys, self.revoked.__contains__)
         self.sockets = PageSockets(self.sign_ins, node.calls, self)
         self.access = node.calls._access
         release = Release("r1", {"/index.html": File("text/html", "e1", b"<p>inn")}, [])
@@ -72,11 +80,11 @@ class Site:
 
 
 @pytest.fixture
-async def site():
+async def site(tmp_path):
     taps.clear()
     async with contextlib.AsyncExitStack() as stack:
         kit = await stack.enter_async_context(ActorTestKit.running(system))
-        made = Site(kit._node, aiohttp.ClientSession())
+        made = Site(kit._node, aiohttp.ClientSession(), NodeFiles(tmp_path))
         await made.listener.listen("127.0.0.1", 0)
         stack.push_async_callback(made.listener.stop)
         await stack.enter_async_context(made.client)
@@ -129,6 +137,46 @@ async def test_sign_in_that_has_ended_makes_no_further_call(site, cause, monkeyp
     assert 4401 == await ask(socket, id=2, call="tap", argument="x")
     assert 4401 == await site.open(code)
     assert ["ann"] == taps
+
+
+async def test_sign_in_without_a_gossip_key_lasts_as_long_as_the_first_key(site, tmp_path_factory):
+    site.keys = [""]
+    (ann, _), (bob, _) = await site.invite(), await site.invite("bob")
+    stolen = SignIns(
+        site.sign_ins._engine, NodeFiles(tmp_path_factory.mktemp("stolen")), lambda: [""], set().__contains__
+    )
+    planted, _ = await stolen.invite(Holder("thief", "inn", "waiter"), 90)
+    await site.sign_ins.bind_to_first_key()  # a restart without a key
+
+    site.keys = ["first"]
+    await site.sign_ins.bind_to_first_key()
+
+    for code in (ann, bob):
+        assert "value" in await ask(await site.open(code), id=1, call="tap", argument="x")
+    assert 4401 == await site.open(planted)
+    site.keys = ["second"]
+    await site.sign_ins.bind_to_first_key()
+    assert 4401 == await site.open(ann)
+
+
+@pytest.mark.parametrize("code", ["limit_reached", "mailbox_full", "storage_failed", "timeout", "undone"])
+async def test_queued_call_that_is_refused_after_its_handler_has_run_is_in_doubt(site, code, monkeypatch):
+    # The script would retry `not_applied`, and repeat the handler's writes each time.
+    monkeypatch.setattr(OutboxCalls, "refusal", lambda *_: (ErrorCode[code.upper()], "the effect cannot be stored"))
+    socket = await site.open((await site.invite())[0])
+
+    failure = (await ask(socket, id=1, send="tap_and_print", number=1, operation="c" * 32))["error"]
+
+    assert ["ann"] == taps
+    assert (code, "unknown", True) == (failure["code"], failure["outcome"], failure["transient"])
+
+
+async def test_queued_call_without_a_host_may_be_retried(site):
+    code, _ = await site.sign_ins.invite(Holder("ann", "inn", "cook"), 90)
+
+    failure = (await ask(await site.open(code), id=1, send="tap", number=1, operation="c" * 32))["error"]
+
+    assert ("no_host", "not_applied", True) == (failure["code"], failure["outcome"], failure["transient"])
 
 
 async def test_policy_matches_a_page_by_its_holder(site, tmp_path):
