@@ -17,7 +17,7 @@ class Standing(enum.Enum):
     BEHIND = "behind"
     """The node lacks a source's directory."""
     LAGGING = "lagging"
-    """The node lacks only other data, or its patience is over."""
+    """The node lacks only other data, or its catch-up has timed out."""
     OFFLINE = "offline"
     """The node has no majority, and hears no source that has more."""
     EMPTY = "empty"
@@ -52,7 +52,7 @@ class Rule(enum.Enum):
     READ = "read"
     """It first fetches the entry, for a few seconds at most; see `Refresh`."""
     WAIT_IF_ANSWERED = "wait while a majority answers"
-    WAIT_IF_PATIENT = "wait until patience ends"
+    WAIT_IF_PATIENT = "wait until the catch-up times out"
 
 
 # The columns are in the order of `Basis`: directory, calls, queues, entry, first turn.
