@@ -104,7 +104,8 @@ class Supervisor:
             await first.state.update(SYSTEM, NOTE, "Text", Operation("set", (FIRST_NOTE,)))
         await first.state.update(SYSTEM, "shopping", "ORSet", [Operation("add", (item,)) for item in ("bread", "milk")])
         await first.state.update(SYSTEM, "colour", "MVRegister", Operation("set", ("green",)))
-        await first.table(SYSTEM, "trees").insert_many(TREES)
+        # A write of rows waits if this node is still fetching the state of the mesh that it has joined.
+        await first.table(SYSTEM, "trees", timeout=_MEET_TIMEOUT_S).insert_many(TREES)
         await first.stream(SYSTEM, "soil").append_many(READINGS)
 
     # --- updates for the web UI

@@ -1,8 +1,6 @@
-"""The actor of the browser guide with many open pages, and its shutdown."""
+"""A contract's response stream with many open pages, and its shutdown."""
 
 import asyncio
-import re
-from pathlib import Path
 
 import pytest
 from aiohttp import ClientSession, ClientTimeout, TCPConnector
@@ -13,15 +11,38 @@ from crdtmesh.sdk import Client
 from tests.e2e.cli import eventually
 from tests.e2e.conftest import Nodes, hosted
 
-GUIDE = (Path(__file__).parents[3] / "docs/guides/contracts.md").read_text()
+PROTO = """
+syntax = "proto3";
+import "google/api/annotations.proto";
+import "google/protobuf/empty.proto";
+import "google/protobuf/wrappers.proto";
+
+service Board {
+  rpc Follow(google.protobuf.Empty) returns (stream google.protobuf.Int32Value) {
+    option (google.api.http) = { get: "/v1/milk" };
+  }
+}
+"""
+ACTOR = """
+from collections.abc import AsyncIterator
+
+from crdtmesh.sdk import Context, System, action
+from google.protobuf.empty_pb2 import Empty
+
+system = System("shop")
+
+@system.actor("Board", concurrent=True)
+class Board:
+    @action
+    async def Follow(self, ctx: Context[None], _: Empty) -> AsyncIterator[object]:
+        async for event in ctx.client.watch("shop", "milk"):
+            if event.key:
+                yield event.value or 0
+"""
 MARKS_EXIT = """
 import atexit, pathlib
 atexit.register(pathlib.Path(__file__).with_name("exited").touch)
 """
-
-
-def saved_as(name: str) -> str:
-    return re.search(rf"`{name}`:\n\n```\w+\n(.*?)```", GUIDE, re.DOTALL)[1]
 
 
 async def next_event(page) -> bytes:
@@ -33,8 +54,8 @@ async def next_event(page) -> bytes:
 async def start_board(nodes: Nodes, tmp_path, monkeypatch, *, is_concurrent):
     descriptors.raise_limit()
     (tmp_path / "protos").mkdir()
-    (tmp_path / "protos/board.proto").write_text(saved_as("protos/board.proto"))
-    actor = saved_as("board.py").replace("concurrent=True", f"concurrent={is_concurrent}")
+    (tmp_path / "protos/board.proto").write_text(PROTO)
+    actor = ACTOR.replace("concurrent=True", f"concurrent={is_concurrent}")
     (tmp_path / "board.py").write_text(actor + MARKS_EXIT)
     monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=":")
     flags = ("--protos", str(tmp_path / "protos"), "--system", "shop", "--actors", "board:system")

@@ -6,7 +6,7 @@ import shlex
 from dataclasses import dataclass
 
 import click
-from aiohttp import ClientSession
+from aiohttp import ClientSession, ClientTimeout
 
 from crdtmesh.cli.main import cli
 from crdtmesh.sdk import Client, Context, System, action, applies, follows, timer
@@ -82,9 +82,11 @@ COMMANDS = (
     "state compare-and-set shop/seat NEW free",
     """state batch --system shop '[["stock", "PNCounter", "increment", 1]]'""",
     "state reclaim --dry-run",
+    "table list shop",
     "table formats shop/lines --set NEW=decimal",
     "stream append shop/scans 1",
     "stream read shop/scans",
+    "stream list shop",
     "stream trim shop/scans --all",
     "sync",
     "actors list",
@@ -142,6 +144,12 @@ BODIES = {
     "post kept-calls/pause": WORKER,
     "post kept-calls/resume": WORKER,
 }
+FIRST_MESSAGE_ENDS = {
+    "get events": b'"complete"',
+    "post streams/{system}/{name}/follow": b'"cursor"',
+    "get streams/{system}/{name}/follow": b"data:",
+    "get tables/{system}/{name}/follow": b"data:",
+}
 
 
 class CountingNode(LocalNode):
@@ -170,14 +178,14 @@ async def request_route(node, session, route):
     body = json.dumps(BODIES.get(route)) if method == "post" else None
     async with session.request(method, url, data=body, headers={"Content-Type": "application/json"}) as response:
         assert 200 == response.status, f"{route}: {await response.text()}"
-        last = {"events": b'"complete"', "streams/{system}/{name}/follow": b'"cursor"'}.get(path)
+        last = FIRST_MESSAGE_ENDS.get(route)
         await (response.content.readuntil(last) if last else response.read())
 
 
 async def run_round(node, name):
     """Returns the keys that each command and route visits."""
     visits = {each: await node.visits_of(run_command(node, each.replace("NEW", name))) for each in COMMANDS}
-    async with ClientSession() as session:
+    async with ClientSession(timeout=ClientTimeout(60)) as session:
         for path, methods in openapi.document([])["paths"].items():
             for method in [each for each in methods if each != "parameters"]:
                 route = f"{method} {path.removeprefix('/mesh/v1/')}"
