@@ -18,6 +18,7 @@ sys.path.append(str(ROOT))  # for `tests`, which is not installed
 from reference.actor_kinds import actor_kinds  # noqa: E402
 from reference.commands import commands, settings  # noqa: E402
 from reference.data_types import data_types  # noqa: E402
+from reference.hidden_entries import with_hidden_entries  # noqa: E402
 from reference.http import http  # noqa: E402
 from reference.membership import membership  # noqa: E402
 from reference.metrics import metrics  # noqa: E402
@@ -26,6 +27,7 @@ from reference.services import services  # noqa: E402
 from reference.warnings import warnings  # noqa: E402
 
 TARGET: Final = ROOT / "docs" / "reference"
+REPLICATION: Final = ROOT / "docs" / "internals" / "design" / "replication.md"
 NOTE: Final = "Generated from the code by `scripts/generate_reference.py`."
 
 
@@ -63,3 +65,4 @@ def write(folder: Path, texts: dict[str, str]) -> None:
 
 if __name__ == "__main__":
     write(Path(sys.argv[1]) if len(sys.argv) > 1 else TARGET, pages())
+    REPLICATION.write_text(with_hidden_entries(REPLICATION.read_text()))

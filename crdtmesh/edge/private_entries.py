@@ -11,28 +11,29 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from crdtmesh.common.entry_keys import ALIASES_KEY, INSTANCE_SEPARATOR, NAMESAKE_PREFIX, SCHEDULE_PREFIX, SPAWNED_PREFIX
+from crdtmesh.common.entry_keys import ALIASES_KEY, INSTANCE_SEPARATOR
 from crdtmesh.edge.access import closed_systems, current, is_operator
 from crdtmesh.edge.grpc_api.calls.failures import Failed
+from crdtmesh.replication.hidden import rules as hidden_rules
+from crdtmesh.replication.hidden.kind import SEPARATOR
 from crdtmesh.replication.levels import MESH_SYSTEM
-from crdtmesh.replication.state.entries.operation_ids import SEPARATOR
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.wire.gen.crdtmesh.v1 import state_pb2
 
 
 def is_private(system: str, key: str) -> bool:
     """Whether the entries under a key are hidden from the current caller."""
-    is_own = SEPARATOR in key or (system == MESH_SYSTEM and key.startswith(SCHEDULE_PREFIX))
+    is_own = SEPARATOR in key or (system == MESH_SYSTEM and key.startswith(hidden_rules.PRIVATE_PREFIXES))
     if is_own:
         return not is_operator(current())
     if system != MESH_SYSTEM or (closed := closed_systems()) is None:
         return False
-    return not key.startswith((SPAWNED_PREFIX, NAMESAKE_PREFIX)) or key.split(INSTANCE_SEPARATOR)[1] in closed
+    return not key.startswith(hidden_rules.OWN_SYSTEM_PREFIXES) or key.split(INSTANCE_SEPARATOR)[1] in closed
 
 
 def is_listed(system: str, key: str) -> bool:
     """Whether the current caller may list the entries under a key. The page must pass `hide_closed_aliases`."""
-    return (system == MESH_SYSTEM and key == ALIASES_KEY) or not is_private(system, key)
+    return (system == MESH_SYSTEM and key in hidden_rules.FILTERED_KEYS) or not is_private(system, key)
 
 
 def hide_closed_aliases(system: str, entries: Iterable[state_pb2.StateEntry]) -> None:

@@ -8,31 +8,14 @@ peer may have lost its disk since, so they never suffice for `leave`.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection
-from typing import Final
 
 from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.replication.ended_runs.claims import read_claims
-from crdtmesh.replication.levels import FOUNDED_KEY, MESH_SYSTEM, NON_VOTERS_KEY, VOTERS_PREFIX
+from crdtmesh.replication.hidden import rules as hidden_rules
+from crdtmesh.replication.levels import MESH_SYSTEM
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.state.shards.shard import Shard
-from crdtmesh.runtime.announcements import is_entry_key
-from crdtmesh.runtime.durable.tasks.absences import PARTINGS_KEY
-
-# Key prefixes of the internal entries that a node writes about itself and its peers, also without any caller. All other
-# internal entries count as writes, because they hold users' jobs, schedules, instances and subscriptions.
-_BOOKKEEPING: Final = (
-    PARTINGS_KEY.key,
-    VOTERS_PREFIX,
-    NON_VOTERS_KEY.key,
-    FOUNDED_KEY.key,
-    "ended-runs\x1f",
-    "offline since\x1f",
-    "rights-owners\x1f",
-    "shared calls\x1f",
-    "stand-in\x1f",
-    "timer starts\x1f",
-)
 
 
 class UnsentWrites:
@@ -97,6 +80,6 @@ def _count_bookkeeping(shard: Shard, dots: CausalContext) -> int:
             if not shard.entries.is_taken(number):
                 continue
             key = EntryKey(MESH_SYSTEM, *shard.entries.name_of(number))
-            if is_entry_key(key) or key.key.startswith(_BOOKKEEPING):
+            if hidden_rules.is_bookkeeping(key):
                 count += last - first + 1
     return count

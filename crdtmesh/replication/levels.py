@@ -20,6 +20,7 @@ from crdtmesh.common.levels import (
     LevelKind,
     parse_level,
 )
+from crdtmesh.replication.hidden import mesh_kinds
 from crdtmesh.replication.outputs import EntryKey
 
 __all__ = [
@@ -43,28 +44,28 @@ __all__ = [
     "voters_key",
 ]
 
-VOTERS_PREFIX: Final = "voters/"
-VOTERS_TYPE: Final = "ORSet"
+VOTERS_PREFIX: Final = mesh_kinds.VOTERS.prefix
+VOTERS_TYPE: Final = mesh_kinds.VOTERS.type_name
 
-NON_VOTERS_KEY: Final = EntryKey(MESH_SYSTEM, "abstaining\x1f", VOTERS_TYPE)
+NON_VOTERS_KEY: Final = mesh_kinds.NON_VOTERS.key()
 """The entry that lists the members which need not be voters. Under `voters_max` it lists the voters too."""
 
-CANDIDATES_KEY: Final = EntryKey(MESH_SYSTEM, NON_VOTERS_KEY.key, "LWWMap")
+CANDIDATES_KEY: Final = mesh_kinds.CANDIDATES.key()
 """The entry with the mesh's `voters_max` and each node's settings for it.
 
 It shares the shard of the non-voter list, so that a new node receives both together.
 """
 
-REMOVAL_KEY: Final = EntryKey(MESH_SYSTEM, "removal\x1f", "LWWRegister")
+REMOVAL_KEY: Final = mesh_kinds.NEXT_REMOVAL.key()
 """The entry in which a majority records which node is removed from the voter lists next."""
 
-REMOVED_FROM_KEY: Final = EntryKey(MESH_SYSTEM, "{voters/_mesh}\x1f", "LWWRegister")
+REMOVED_FROM_KEY: Final = mesh_kinds.REMOVED_FROM.key()
 """The entry that names the voter list from which a node was last removed under `voters_max`.
 
 It is written atomically with the removal, so it shares the list's shard. See `VoterRegistrations.is_early`.
 """
 
-FOUNDED_KEY: Final = EntryKey(MESH_SYSTEM, "founded\x1f", "LWWRegister")
+FOUNDED_KEY: Final = mesh_kinds.BOOTSTRAP.key()
 """The entry that records which node created the mesh, and how long that node was the only voter.
 
 If two single-node meshes meet, this age decides which of them joins the other.

@@ -1,16 +1,26 @@
-"""Which entries a watch without a type may leave out. The rule shares no code with the product."""
+"""Which hidden entries a node may have, and which entries a watch without a type may leave out."""
 
 from collections.abc import Mapping
 
 from crdtmesh.crdts.core.values import PlainValue
+from crdtmesh.replication.hidden.rules import is_undeclared
 from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.replica import Replica
 from simulations.actors.actors import DIARY, POOL
+
+
+def undeclared_entries(replica: Replica) -> list[EntryKey]:
+    """Returns the hidden entries whose kind is not declared."""
+    shards = replica.succession.systems
+    keys = (EntryKey(shard.system, *name) for shard in shards for name, _ in shard.entries.names())
+    return [key for key in keys if is_undeclared(key)]
 
 
 def may_be_hidden(key: EntryKey, value: PlainValue) -> bool:
     """Returns whether an entry is a map of preempted writes, which never took effect.
 
-    The losing siblings of the actors that ask no majority were acknowledged, so they must be shown.
+    The losing siblings of the actors that ask no majority were acknowledged, so they must be shown. This rule shares no
+    code with the product.
     """
     if key.type_name != "LWWMap" or key.key in (DIARY, POOL) or not isinstance(value, Mapping):
         return False

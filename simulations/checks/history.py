@@ -300,6 +300,12 @@ def _reclaiming_ns(history: History, call: Call) -> int:
     return max(0, restarts[-1] + RECLAIM_WAIT_NS - call.invoked_ns) if restarts else 0
 
 
+def hidden_entries_declared(history: History, finals: Sequence[FinalState]) -> list[str]:
+    """Each hidden entry is of a declared kind, so that changes, transfers, deletions and listings know it."""
+    del history
+    return [f"{final.node} has the undeclared entry {key!r}" for final in finals for key in final.undeclared]
+
+
 def nothing_queued(history: History, finals: Sequence[FinalState]) -> list[str]:
     """After the mesh has settled, no link has queued data."""
     del history
@@ -336,6 +342,7 @@ CHECKERS: Final[tuple[Checker, ...]] = (
     answered,
     progress,
     nothing_queued,
+    hidden_entries_declared,
     known_identities,
     stops_answered,
     *STATE_CHECKERS,

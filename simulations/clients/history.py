@@ -342,6 +342,7 @@ class FinalState:
         values: the values of all entries.
         applied: the events that the node has applied.
         queued_bytes: the bytes that are queued on its links.
+        undeclared: its hidden entries, in any system, whose kind is not declared.
     """
 
     node: str
@@ -349,6 +350,7 @@ class FinalState:
     values: Mapping[EntryKey, PlainValue]
     applied: Applied
     queued_bytes: int = 0
+    undeclared: Sequence[EntryKey] = ()
 
 
 def holds(applied: Applied, event: EventRun) -> bool:

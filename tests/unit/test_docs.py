@@ -46,6 +46,14 @@ def test_the_reference_is_what_the_code_says(generator) -> None:
 
 
 @pytest.mark.slow
+def test_table_of_hidden_entries_is_what_the_code_declares(generator) -> None:
+    page = generator.REPLICATION.read_text()
+
+    assert "| `voters/` | ORSet |" in page
+    assert page == generator.with_hidden_entries(page)
+
+
+@pytest.mark.slow
 def test_generator_deletes_only_its_own_pages(generator, tmp_path) -> None:
     (tmp_path / "handwritten.md").write_text("# Handwritten\n\nText.\n")
     (tmp_path / "outdated.md").write_text(f"# Outdated\n\n{generator.NOTE}\n\nText.\n")

@@ -14,7 +14,7 @@ import json
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Any, Final
 
-from crdtmesh.common.entry_keys import INSTANCE_SEPARATOR, MESH_SYSTEM, entry_key
+from crdtmesh.common.entry_keys import INSTANCE_SEPARATOR, entry_key
 from crdtmesh.common.row_schemas import Schema, keywords, merged
 from crdtmesh.common.state_formats import FORMAT_BYTES_MAX, parse_format
 from crdtmesh.crdts import registry
@@ -25,7 +25,7 @@ from crdtmesh.crdts.parts import divisible
 from crdtmesh.edge.grpc_api.calls.failures import Failed
 from crdtmesh.engine.engine import Engine
 from crdtmesh.replication.errors import ReplicationError
-from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.hidden import mesh_kinds
 from crdtmesh.runtime.definition import OPAQUE_TYPE, STATE_TYPE_PREFIX, ActorDefinition
 from crdtmesh.runtime.errors import ErrorCode, Outcome, RegistrationRefused
 from crdtmesh.runtime.registry.aliases import Alias
@@ -33,8 +33,6 @@ from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, state_pb2
 
 SYSTEM_BYTES_MAX: Final = 2 * 1024 * 1024
 """Limits the declarations of one system to half of a gRPC message, because `Actors.List` returns them all."""
-
-_PREFIX: Final = "declared formats\x1f"
 
 
 def refuse_other_types(engine: Engine, definitions: Iterable[ActorDefinition]) -> None:
@@ -81,7 +79,7 @@ def stored_formats(engine: Engine, system: str, running: Collection[str]) -> Ite
 
 def field_schemas(engine: Engine, system: str, table: str, fields: Iterable[str]) -> dict[str, str]:
     """Returns the schemas of some fields as JSON, without their nested parts. It does not read the whole map."""
-    view, data_type = engine.replica.read(EntryKey(MESH_SYSTEM, _PREFIX + system, "LWWMap")), divisible("LWWMap")
+    view, data_type = engine.replica.read(mesh_kinds.DECLARED_FORMATS.key(system)), divisible("LWWMap")
     if view is None:
         return dict.fromkeys(fields, "{}")
     found = {}
@@ -152,7 +150,7 @@ class _Stored:
 
     def __init__(self, engine: Engine, system: str) -> None:
         self._engine, self._system = engine, system
-        self._key = EntryKey(MESH_SYSTEM, _PREFIX + system, "LWWMap")
+        self._key = mesh_kinds.DECLARED_FORMATS.key(system)
         view = engine.replica.read(self._key)
         value: Any = {} if view is None else view.value()
         self.items: dict[str, Any] = dict(value)

@@ -1,16 +1,13 @@
 """The URLs at which the nodes serve the page. They are entries, because gossip forgets a machine that is off."""
 
 from collections.abc import Iterable
-from typing import Final
 
-from crdtmesh.common.entry_keys import INSTANCE_SEPARATOR, MESH_SYSTEM
 from crdtmesh.common.networks import is_loopback_url
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.engine.engine import Engine, wall_clock_ms
+from crdtmesh.replication.hidden import mesh_kinds
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.update import Update
-
-_GROUP: Final = "page url"
 
 
 def publish_url(engine: Engine, node: str, url: str) -> None:
@@ -38,4 +35,4 @@ def _stored_url(engine: Engine, node: str) -> str:
 
 
 def _key(node: str) -> EntryKey:
-    return EntryKey(MESH_SYSTEM, f"{_GROUP}{INSTANCE_SEPARATOR}{node}", "LWWRegister")
+    return mesh_kinds.PAGE_URL.key(node)

@@ -23,8 +23,8 @@ from crdtmesh.edge.views.feed import TableFeed
 from crdtmesh.edge.views.schema import CONVERSION_ERRORS, key_in
 from crdtmesh.engine.engine import Engine
 from crdtmesh.observability import logs
+from crdtmesh.replication.hidden.kind import SEPARATOR
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.state.entries.operation_ids import SEPARATOR
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import Follow
 from crdtmesh.runtime.durable.projections.tracks import state_of

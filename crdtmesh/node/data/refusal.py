@@ -17,8 +17,8 @@ from crdtmesh.node.data.storage import NodeStorage
 from crdtmesh.persistence.sql.store import SqlStore
 from crdtmesh.replication.ended_runs.admission import Refusal
 from crdtmesh.replication.ended_runs.succession import LAG_STARTS
+from crdtmesh.replication.hidden.kind import SEPARATOR
 from crdtmesh.replication.replica import Replica
-from crdtmesh.replication.state.entries.operation_ids import SEPARATOR
 
 REFUSED: Final = "refused.json"
 

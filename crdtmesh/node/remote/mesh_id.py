@@ -12,10 +12,9 @@ from typing import Final
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.engine.engine import Engine, wall_clock_ms
 from crdtmesh.replication.errors import ReplicationError
-from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.runtime.definition import MESH_SYSTEM
+from crdtmesh.replication.hidden import mesh_kinds
 
-_KEY: Final = EntryKey(MESH_SYSTEM, "remote\x1fmesh-id", "LWWRegister")
+_KEY: Final = mesh_kinds.MESH_ID.key()
 
 
 class MeshId:

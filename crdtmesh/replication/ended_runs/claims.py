@@ -8,14 +8,15 @@ from crdtmesh.crdts.core.codec import Writer
 from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.crdts.core.dots import DOT_BITS, N_MAX, REPLICA_ID_BYTES
 from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.replication.hidden import mesh_kinds
 from crdtmesh.replication.levels import MESH_SYSTEM
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.shards.systems import Systems
 
-CLAIMS_KEY: Final = EntryKey(MESH_SYSTEM, "ended-runs\x1fclaims", "LWWMap")
+CLAIMS_KEY: Final = mesh_kinds.RUN_CLAIMS.key()
 """Maps a run's replica id, in hex, to its `Claim`. A run replaces the claims of its predecessors."""
 
-CONFIRMATIONS_KEY: Final = EntryKey(MESH_SYSTEM, "ended-runs\x1fconfirmations", "LWWMap")
+CONFIRMATIONS_KEY: Final = mesh_kinds.RUN_CONFIRMATIONS.key()
 """Maps a member's name to the concatenated digests of the claims that it has confirmed."""
 
 LAGGING: Final = bytes(REPLICA_ID_BYTES)

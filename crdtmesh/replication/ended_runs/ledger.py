@@ -12,13 +12,14 @@ from typing import Final, NamedTuple
 
 from crdtmesh.crdts.core.bases import count_dots
 from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.replication.hidden import mesh_kinds
 from crdtmesh.replication.levels import MESH_SYSTEM
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.shards.systems import Systems
 
 # The braces put all pages into one shard.
-_PREFIX: Final = "{ended-runs}\x1fledger-"
-_TYPE: Final = "LWWMap"
+_PREFIX: Final = mesh_kinds.RUN_LEDGER.prefix
+_TYPE: Final = mesh_kinds.RUN_LEDGER.type_name
 
 # Records after which a new page begins. A start adds at most two, and a page is decoded in about a millisecond.
 _PAGE_RECORDS: Final = 256

@@ -14,9 +14,9 @@ from itertools import islice
 from typing import Final, NamedTuple
 
 from crdtmesh.crdts.core.dots import DOT_BITS, N_MAX
+from crdtmesh.replication.hidden.kind import SEPARATOR
 from crdtmesh.replication.levels import MESH_SYSTEM
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.state.entries.operation_ids import SEPARATOR
 from crdtmesh.replication.state.shards.systems import Systems
 
 # Limit on the rows of a summary, which then has about 3 MiB. Beyond it, a loss is overestimated.

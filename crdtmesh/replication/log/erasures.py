@@ -6,8 +6,8 @@ Until a checkpoint has trimmed the log, the log still has the entry's earlier up
 from collections.abc import Callable
 from typing import Final
 
+from crdtmesh.replication.hidden.kind import SEPARATOR
 from crdtmesh.replication.levels import MESH_SYSTEM
-from crdtmesh.replication.state.entries.operation_ids import SEPARATOR
 from crdtmesh.replication.state.entries.stream_keys import STREAM_MARK
 from crdtmesh.replication.task_kinds import NEVER_NS, Timer, TimerKey, Timers
 

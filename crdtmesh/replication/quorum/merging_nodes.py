@@ -4,13 +4,12 @@ from collections.abc import Iterable
 from typing import Final
 
 from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.replication.hidden import mesh_kinds
 from crdtmesh.replication.kernel import Kernel
-from crdtmesh.replication.levels import FOUNDED_KEY
-from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.update import Update
 from crdtmesh.replication.updates import Updates
 
-MERGING_KEY: Final = EntryKey(FOUNDED_KEY.system, f"{FOUNDED_KEY.key}merging", "LWWMap")
+MERGING_KEY: Final = mesh_kinds.MERGING.key()
 
 
 class MergingNodes:

@@ -7,8 +7,8 @@ what `init` and timers write at any first start. A flag is written before the va
 from typing import Final
 
 from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.replication.hidden import mesh_kinds
 from crdtmesh.replication.kernel import Kernel
-from crdtmesh.replication.levels import FOUNDED_KEY
 from crdtmesh.replication.update import Update
 from crdtmesh.replication.updates import Updates
 
@@ -17,8 +17,8 @@ SEEDED: Final = 1
 USED: Final = 2
 
 _FLAGS: Final = {
-    USED: FOUNDED_KEY._replace(key=f"{FOUNDED_KEY.key}used"),
-    SEEDED: FOUNDED_KEY._replace(key=f"{FOUNDED_KEY.key}seeded"),
+    USED: mesh_kinds.BOOTSTRAP.key("used"),
+    SEEDED: mesh_kinds.BOOTSTRAP.key("seeded"),
 }
 
 # After a node has run for this long, the writes of its timers are no longer those of a first start.

@@ -11,8 +11,8 @@ from dataclasses import replace
 from crdtmesh.common.levels import Level
 from crdtmesh.crdts import registry
 from crdtmesh.crdts.errors import UnknownType
+from crdtmesh.replication.hidden.kind import SEPARATOR
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.state.entries.operation_ids import SEPARATOR
 from crdtmesh.runtime.address import ActorAddress, address_of, declared_as
 from crdtmesh.runtime.definition import OPAQUE_TYPE, ActorDefinition, Channel, StateKind
 from crdtmesh.runtime.errors import RegistrationRefused

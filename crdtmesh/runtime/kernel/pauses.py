@@ -10,13 +10,12 @@ formats, with an empty sixth field. The second element exempts namesakes for as 
 
 from typing import Any, Final, NamedTuple
 
-from crdtmesh.common.entry_keys import MESH_SYSTEM
 from crdtmesh.crdts.core.operations import Operation
-from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.hidden import mesh_kinds
 from crdtmesh.replication.replica import Replica
 from crdtmesh.runtime.address import ActorAddress
 
-PAUSES: Final = EntryKey(MESH_SYSTEM, "pauses", "ORSet")
+PAUSES: Final = mesh_kinds.PAUSED_QUEUES.key()
 
 PAUSES_MAX: Final = 1_000
 """The most pauses, and the most records of resumes. Each change decodes them all, which takes some milliseconds."""

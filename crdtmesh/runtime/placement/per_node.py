@@ -12,12 +12,11 @@ from typing import Any, Final
 
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.errors import ReplicationError
-from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.hidden import mesh_kinds
 from crdtmesh.replication.replica import Replica
 from crdtmesh.runtime.address import ActorAddress, declared_as
-from crdtmesh.runtime.definition import MESH_SYSTEM
 
-PER_NODE_KEY: Final = EntryKey(MESH_SYSTEM, "per-node actors\x1f", "GSet")
+PER_NODE_KEY: Final = mesh_kinds.PER_NODE_ACTORS.key()
 """The entry that has the pair (system, stored name) of each per-node actor."""
 
 

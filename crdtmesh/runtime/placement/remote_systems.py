@@ -9,15 +9,15 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
 from crdtmesh.common.call_metadata import JOB_METADATA
-from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.hidden import mesh_kinds
 from crdtmesh.replication.replica import Replica
 from crdtmesh.runtime.address import ActorAddress, declared_as
-from crdtmesh.runtime.definition import MESH_SYSTEM, OPAQUE_TYPE, ActorDefinition
+from crdtmesh.runtime.definition import ActorDefinition
 from crdtmesh.runtime.errors import ErrorCode, RegistrationRefused
 from crdtmesh.runtime.state.linearizable_registers import current
 from crdtmesh.runtime.workflow import Invocation
 
-SITE_ID_KEY: Final = EntryKey(MESH_SYSTEM, "remote\x1fsite-id", OPAQUE_TYPE)
+SITE_ID_KEY: Final = mesh_kinds.SITE_ID.key()
 """The register with the id by which other meshes recognise this mesh. It is linearizable, so the id never changes."""
 
 

@@ -9,13 +9,13 @@ All aliases are in one replicated map. They are never removed, because a rollbac
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
-from crdtmesh.common.entry_keys import ALIASES_KEY, INSTANCE_SEPARATOR, MESH_SYSTEM
+from crdtmesh.common.entry_keys import INSTANCE_SEPARATOR
 from crdtmesh.crdts.core.operations import Operation
-from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.hidden import mesh_kinds
 from crdtmesh.replication.replica import Replica
 from crdtmesh.runtime.address import ActorAddress, address_of, state_key
 
-ALIASES: Final = EntryKey(MESH_SYSTEM, ALIASES_KEY, "LWWMap")
+ALIASES: Final = mesh_kinds.ALIASES.key()
 
 
 class Alias(NamedTuple):

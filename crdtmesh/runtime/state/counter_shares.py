@@ -18,14 +18,15 @@ from typing import Final, NamedTuple
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.counters.counter_bounded import BOUNDED_COUNTER
 from crdtmesh.replication.errors import ReplicationError
+from crdtmesh.replication.hidden import mesh_kinds
 from crdtmesh.replication.levels import MESH_SYSTEM
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
 
 COUNTER_TYPE: Final = BOUNDED_COUNTER.name
-RECORD_TYPE: Final = "LWWMap"
+RECORD_TYPE: Final = mesh_kinds.RIGHTS_SHARES.type_name
 
-_PREFIX: Final = "rights-shares\x1f"
+_PREFIX: Final = mesh_kinds.RIGHTS_SHARES.prefix
 
 # A record with this many users drops those that are not members, because each rollout of pods brings new names. A
 # smaller record keeps them, since a node that is joining may not be listed as a member yet.

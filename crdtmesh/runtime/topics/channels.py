@@ -21,6 +21,7 @@ from typing import Final, TypeAlias
 
 from crdtmesh.crdts.core.base import Touched
 from crdtmesh.replication.errors import ReplicationError
+from crdtmesh.replication.hidden import mesh_kinds
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress, declared_as
 from crdtmesh.runtime.definition import DEFAULT_ACTION, ActorDefinition, Channel
@@ -73,9 +74,9 @@ class Channels:
         self._instances = instances
         self._hosts = instances.hosts
         self._remote_offers = instances.remote_offers
-        self.durable = SubscriptionSets(kernel, "listener")
-        self._of_instances = SubscriptionSets(kernel, "channel")
-        self._former = SubscriptionSets(kernel, "former listener")
+        self.durable = SubscriptionSets(kernel, mesh_kinds.SUBSCRIBERS)
+        self._of_instances = SubscriptionSets(kernel, mesh_kinds.SUBSCRIBED_INSTANCES)
+        self._former = SubscriptionSets(kernel, mesh_kinds.FORMER_SUBSCRIBERS)
         self._has_backlog = has_backlog
         self._has_waiting = has_waiting
         # A cache of each declared actor's channels, by `topic_hash`, with the declaration that it was built from.

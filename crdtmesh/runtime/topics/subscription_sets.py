@@ -10,6 +10,8 @@ from typing import Final
 from crdtmesh.crdts.core.base import WHOLE, Touched
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import decode
+from crdtmesh.replication.hidden import mesh_kinds
+from crdtmesh.replication.hidden.kind import HiddenKind
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import MESH_SYSTEM, Channel
@@ -17,23 +19,20 @@ from crdtmesh.runtime.kernel.kernel import Kernel
 from crdtmesh.runtime.topics.message_blocks import Group
 from crdtmesh.runtime.topics.subscribers import Topic
 
-_TYPE: Final = "ORSet"
+_TYPE: Final = mesh_kinds.SUBSCRIBERS.type_name
 _SEPARATOR: Final = "\x1f"
 
 
 class SubscriptionSets:
     """One kind of subscriptions, stored as an ORSet for each topic. Looking up and changing a subscription take O(1).
 
-    Args:
-        name: the key prefix. The separator after it is not printable, so no other key starts the same way.
-
     Attributes:
         version: grows with every change.
     """
 
-    def __init__(self, kernel: Kernel, name: str) -> None:
+    def __init__(self, kernel: Kernel, kind: HiddenKind) -> None:
         self._kernel = kernel
-        self._prefix = name + _SEPARATOR
+        self._prefix = kind.prefix
         self._by_topic: dict[Topic, dict[bytes, Group]] = {}
         self._by_actor: dict[ActorAddress, dict[Channel, None]] = {}
         self.version = 0

@@ -8,27 +8,25 @@ returns.
 
 from typing import Final
 
+from crdtmesh.replication.hidden import companion_kinds, mesh_kinds
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.state.entries.operation_ids import SEPARATOR
 
-CALLS_MARK: Final = f"{SEPARATOR}calls{SEPARATOR}"
+CALLS_MARK: Final = companion_kinds.OUTBOX_CALL.mark
 """Separates an actor's state key from the call's name in the key of an outbox call."""
 
-DEAD_LETTER_MARK: Final = f"{SEPARATOR}given up{SEPARATOR}"
+DEAD_LETTER_MARK: Final = companion_kinds.DEAD_LETTER.mark
 """Separates an actor's state key from the call's name in the key of a dead letter.
 
 The name is empty if the failed call was submitted directly instead of by an actor's turn.
 """
 
-JOB_PREFIX: Final = "job\x1f"
+JOB_PREFIX: Final = mesh_kinds.JOB.prefix
 """Key prefix of a job's record and of the hidden entries that belong to it, in the internal system `_mesh`."""
 
-CALL_TYPE: Final = "FWWRegister"
+CALL_TYPE: Final = companion_kinds.OUTBOX_CALL.type_name
 
-BLOCK_TYPE: Final = "ORSet"
+BLOCK_TYPE: Final = companion_kinds.MESSAGE_BLOCK.type_name
 """The data type of an entry that holds a block of durable messages (`runtime.topics.message_blocks`)."""
-
-_ALONE_TYPE: Final = "LWWRegister"
 
 
 def outbox_call_key(key: EntryKey, name: str) -> EntryKey:
@@ -63,5 +61,5 @@ def call_key_of(dead_letter: EntryKey) -> EntryKey:
     return (
         outbox_call_key(dead_letter._replace(key=state), name)
         if name
-        else EntryKey(dead_letter.system, state, _ALONE_TYPE)
+        else EntryKey(dead_letter.system, state, mesh_kinds.CLIENT_CALL.type_name)
     )

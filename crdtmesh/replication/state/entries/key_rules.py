@@ -5,9 +5,9 @@ from collections.abc import Sequence
 from typing import Final, Generic, NamedTuple, TypeVar
 
 from crdtmesh.common.entry_keys import KeyPattern, SystemPattern
+from crdtmesh.replication.hidden.kind import SEPARATOR
 from crdtmesh.replication.levels import MESH_SYSTEM
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.state.entries.operation_ids import SEPARATOR
 
 V = TypeVar("V")
 

@@ -15,9 +15,9 @@ from typing import Final
 
 from crdtmesh.common.entry_keys import key_text
 from crdtmesh.replication.errors import BatchInvalid, LimitExceeded, shown
+from crdtmesh.replication.hidden.kind import SEPARATOR
 from crdtmesh.replication.options import KEY_BYTES_MAX, KEYS_PER_UPDATE_MAX, SYSTEM_BYTES_MAX
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.state.entries.operation_ids import SEPARATOR
 
 _PERSON: Final = b"crdtmesh shard"
 

@@ -7,8 +7,8 @@ read as each chunk arrives, and are kept in the layout of `EntryTable`, so that 
 from collections.abc import Iterable, Iterator
 from typing import Final
 
+from crdtmesh.replication.hidden.kind import SEPARATOR
 from crdtmesh.replication.state.entries.events import EntryName
-from crdtmesh.replication.state.entries.operation_ids import SEPARATOR
 from crdtmesh.replication.state.entries.rows import has_one_dot, name_in
 
 

@@ -23,9 +23,9 @@ from crdtmesh.common.entry_keys import INSTANCE_SEPARATOR
 from crdtmesh.crdts.core import values
 from crdtmesh.replication.agreement.lifetime import EXEMPT, UNLIMITED, Lifetime, lifetime_of
 from crdtmesh.replication.agreement.registers import REGISTER_TYPE, current_state, embedded_lifetime
+from crdtmesh.replication.hidden.kind import SEPARATOR
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.entries.entry import Entry
-from crdtmesh.replication.state.entries.operation_ids import SEPARATOR
 from crdtmesh.replication.state.expiry.expiry import (
     GRACE_MS,
     NO_EXPIRY_MS,

@@ -16,8 +16,10 @@ from collections.abc import Callable, Collection, Sequence
 from typing import Any, Final
 
 from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.replication.hidden import companion_kinds
+from crdtmesh.replication.hidden.kind import SEPARATOR
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.state.entries.operation_ids import IDS_MARK, IDS_TYPE, SEPARATOR, CanRun
+from crdtmesh.replication.state.entries.operation_ids import IDS_MARK, IDS_TYPE, CanRun
 from crdtmesh.replication.state.journal import blocks
 from crdtmesh.replication.state.journal.blocks import Block, Kind, check_of, token_of
 from crdtmesh.replication.state.journal.index import Index, Page, WorkRecords
@@ -26,7 +28,7 @@ from crdtmesh.replication.state.shards.systems import Systems
 Part = tuple[EntryKey, Sequence[Operation]]
 """One entry of an update, and its operations."""
 
-JOURNAL_MARK: Final = f"{SEPARATOR}journal{SEPARATOR}"
+JOURNAL_MARK: Final = companion_kinds.JOURNAL_PAGE.mark
 """Follows an entry's key in the key of each of its pages."""
 
 # A page takes no further blocks beyond these. The time bounds how long a result outlasts its ten minutes, and the

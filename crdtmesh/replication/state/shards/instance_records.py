@@ -9,9 +9,10 @@ from heapq import merge
 from typing import Final
 
 from crdtmesh.common.entry_keys import NAMESAKE_PREFIX, SPAWNED_PREFIX
+from crdtmesh.replication.hidden import mesh_kinds
+from crdtmesh.replication.hidden.kind import SEPARATOR
 from crdtmesh.replication.state.entries.entry import Entry
 from crdtmesh.replication.state.entries.named_rows import RowBatch
-from crdtmesh.replication.state.entries.operation_ids import SEPARATOR
 from crdtmesh.replication.state.shards.entry_table import EntryTable
 from crdtmesh.replication.state.shards.sorted_keys import SortedKeys
 
@@ -19,7 +20,7 @@ RECORD_PREFIXES: Final = (SPAWNED_PREFIX, NAMESAKE_PREFIX)
 
 _PREFIX_BYTES: Final = tuple(prefix.encode() for prefix in RECORD_PREFIXES)
 
-_TYPE: Final = "FWWRegister"
+_TYPE: Final = mesh_kinds.INSTANCE.type_name
 
 # Records that one step decodes, which takes a few milliseconds.
 _RECORDS_PER_STEP: Final = 256

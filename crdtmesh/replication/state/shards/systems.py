@@ -11,6 +11,7 @@ from crdtmesh.crdts.core.bases import count_dots
 from crdtmesh.crdts.core.clock import HybridClock
 from crdtmesh.crdts.core.dots import REPLICA_CAPACITY_MAX, REPLICA_ID_BYTES, ReplicaTable
 from crdtmesh.replication.errors import LimitExceeded
+from crdtmesh.replication.hidden.kind import SEPARATOR
 from crdtmesh.replication.options import (
     DIGEST_BYTES,
     SYSTEMS_KNOWN_MAX,
@@ -22,7 +23,6 @@ from crdtmesh.replication.state.entries.decoded_entries import DecodedEntries
 from crdtmesh.replication.state.entries.entry import Entry, EntryView
 from crdtmesh.replication.state.entries.keyspace import checked_system, shard_number
 from crdtmesh.replication.state.entries.offloaded_rows import OffloadedRows
-from crdtmesh.replication.state.entries.operation_ids import SEPARATOR
 from crdtmesh.replication.state.entries.rows import canonical_in
 from crdtmesh.replication.state.entries.unknown_types import canonical
 from crdtmesh.replication.state.shards.base_tree import BaseTree

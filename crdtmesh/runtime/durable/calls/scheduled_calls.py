@@ -19,6 +19,7 @@ from crdtmesh.common.keyed_heap import KeyedHeap
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.scalars import pack_header, unpack_scalars
 from crdtmesh.crdts.core.values import PlainValue, decode, encode, plain
+from crdtmesh.replication.hidden import mesh_kinds
 from crdtmesh.replication.outputs import EntryKey, EventRun
 from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.state.entries.durable_calls import is_block, is_outbox_call
@@ -34,7 +35,7 @@ from crdtmesh.runtime.state.durable_calls import CallKind, decode_details, mark_
 
 __all__ = ["RECHECK_NS", "ScheduledCall", "ScheduledCalls", "is_client_call", "schedule_in"]
 
-_TYPE: Final = "LWWRegister"
+_TYPE: Final = mesh_kinds.CLIENT_CALL.type_name
 
 RECHECK_NS: Final = 5_000_000_000
 """The default delay of `ScheduledCalls.schedule_after`.

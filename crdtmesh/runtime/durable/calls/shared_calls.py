@@ -16,10 +16,10 @@ from typing import Final
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.registers.register_lww import LWW_REGISTER
 from crdtmesh.replication.errors import ReplicationError
+from crdtmesh.replication.hidden import mesh_kinds
 from crdtmesh.replication.levels import MAJORITY
 from crdtmesh.replication.outputs import EntryKey, ReadAt, TicketEvent
 from crdtmesh.replication.quorum.lease.lease import FRESH_NS
-from crdtmesh.runtime.definition import MESH_SYSTEM, OPAQUE_TYPE
 from crdtmesh.runtime.kernel.kernel import Kernel
 from crdtmesh.runtime.records.phases import TimedTask
 
@@ -38,7 +38,7 @@ class SharedCalls:
 
     def __init__(self, kernel: Kernel, *, has_calls: bool) -> None:
         self._kernel = kernel
-        self._key = EntryKey(MESH_SYSTEM, f"shared calls\x1f{kernel.placement.node}", OPAQUE_TYPE)
+        self._key = mesh_kinds.SHARED_CALLS.key(kernel.placement.node)
         # The entry to read next, and the watermark that the read in flight will prove.
         self._pending: EntryKey | None = self._key if has_calls else None
         self._proving_ms = 0

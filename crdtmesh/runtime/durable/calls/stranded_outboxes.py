@@ -12,10 +12,10 @@ from typing import Final, NamedTuple
 
 from crdtmesh.common.keyed_heap import KeyedHeap
 from crdtmesh.replication.agreement.registers import CALLS_TAG, may_embed_calls
+from crdtmesh.replication.hidden.kind import SEPARATOR
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.entries.entry import EntryView
 from crdtmesh.replication.state.entries.named_rows import RowBatch
-from crdtmesh.replication.state.entries.operation_ids import SEPARATOR
 from crdtmesh.replication.state.entries.packed_entry import PackedEntry
 from crdtmesh.replication.state.entries.rows import has_one_dot
 from crdtmesh.runtime.address import address_of

@@ -12,9 +12,8 @@ from typing import Final
 
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.errors import ReplicationError
-from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.hidden import mesh_kinds
 from crdtmesh.replication.quorum.lease.lease import FRESH_NS
-from crdtmesh.runtime.definition import MESH_SYSTEM, OPAQUE_TYPE
 from crdtmesh.runtime.kernel.kernel import Kernel
 
 _MS_NS: Final = 1_000_000
@@ -26,7 +25,7 @@ class OfflinePeriod:
     def __init__(self, kernel: Kernel) -> None:
         self._kernel = kernel
         self._lease = kernel.replica.lease
-        self._key = EntryKey(MESH_SYSTEM, f"offline since\x1f{kernel.placement.node}", OPAQUE_TYPE)
+        self._key = mesh_kinds.OFFLINE_SINCE.key(kernel.placement.node)
 
     def may_finish_elsewhere(self, stored_ms: int) -> bool:
         """Whether a majority may finish a task without this node knowing. `stored_ms` is by this node's wall clock."""

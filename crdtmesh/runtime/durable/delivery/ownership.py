@@ -30,6 +30,7 @@ from zlib import crc32
 
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.errors import ReplicationError
+from crdtmesh.replication.hidden import mesh_kinds
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.quorum.lease.lease import LeaseState
 from crdtmesh.replication.update import Update
@@ -76,9 +77,9 @@ To let a busy queue drain, the owner starts no task for `TRANSFER_WAIT_NS` in ev
 wait longer, because one slow handler would then hold up all instances that share the queue.
 """
 
-_QUEUE_PREFIX: Final = "queue\x1f"
-_STAND_IN_PREFIX: Final = "stand-in\x1f"
-_STAND_IN_TYPE: Final = "ORSet"
+_QUEUE_PREFIX: Final = mesh_kinds.QUEUE_OWNER.prefix
+_STAND_IN_PREFIX: Final = mesh_kinds.STAND_IN.prefix
+_STAND_IN_TYPE: Final = mesh_kinds.STAND_IN.type_name
 
 
 class Permit(enum.Enum):
@@ -428,7 +429,7 @@ class Ownership:
     def _change_stand_in(self, operation: str, name: str, *, is_listed: bool) -> None:
         names = self._stand_ins.setdefault(self._node, set())
         if (name in names) is is_listed:
-            key = EntryKey(MESH_SYSTEM, _STAND_IN_PREFIX + self._node, _STAND_IN_TYPE)
+            key = mesh_kinds.STAND_IN.key(self._node)
             # If the write is refused, `names` stays unchanged, so that the next call tries again.
             with suppress(ReplicationError):
                 self._kernel.replica.update(
@@ -465,4 +466,4 @@ def _recorded_queue(actor: ActorAddress) -> Queue:
 
 
 def _register(name: str) -> EntryKey:
-    return EntryKey(MESH_SYSTEM, _QUEUE_PREFIX + name, OPAQUE_TYPE)
+    return mesh_kinds.QUEUE_OWNER.key(name)

@@ -10,15 +10,14 @@
 from contextlib import suppress
 from typing import NamedTuple
 
-from crdtmesh.common.entry_keys import DEADLINE_PREFIX, INSTANCE_SEPARATOR
+from crdtmesh.common.entry_keys import INSTANCE_SEPARATOR
 from crdtmesh.crdts.core import values
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.replication.errors import ReplicationError
+from crdtmesh.replication.hidden import mesh_kinds
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.state.expiry.expiry import EXPIRY_TYPE
 from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.runtime.definition import MESH_SYSTEM
 from crdtmesh.runtime.kernel.kernel import Kernel
 
 
@@ -83,4 +82,4 @@ class InstanceDeadlines:
 
 def _key(instance: ActorAddress) -> EntryKey:
     # It has the type of an expiry time, so that one search finds both.
-    return EntryKey(MESH_SYSTEM, DEADLINE_PREFIX + INSTANCE_SEPARATOR.join(instance), EXPIRY_TYPE)
+    return mesh_kinds.DEADLINE.key(INSTANCE_SEPARATOR.join(instance))

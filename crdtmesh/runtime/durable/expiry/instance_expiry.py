@@ -45,9 +45,9 @@ from crdtmesh.common.pacing import LOADS_MAX, STARTS_PER_PASS_MAX, expiry_budget
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.agreement.lifetime import UNLIMITED, Lifetime
 from crdtmesh.replication.errors import ReplicationError
+from crdtmesh.replication.hidden.kind import SEPARATOR
 from crdtmesh.replication.levels import MAJORITY
 from crdtmesh.replication.outputs import EntryKey, ReadAt, TicketEvent
-from crdtmesh.replication.state.entries.operation_ids import SEPARATOR
 from crdtmesh.replication.state.expiry.expiry import EXPIRY_TYPE, expiring_key, expiry_key
 from crdtmesh.runtime.address import ActorAddress, address_of, declared_as, state_key
 from crdtmesh.runtime.definition import MESH_SYSTEM, OPAQUE_TYPE

@@ -16,17 +16,18 @@ from typing import Any, Final, NamedTuple
 
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.errors import ReplicationError
+from crdtmesh.replication.hidden import companion_kinds
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress, address_of, state_key
 from crdtmesh.runtime.definition import OPAQUE_TYPE, ActorDefinition
 from crdtmesh.runtime.durable.projections.lag import unapplied
-from crdtmesh.runtime.durable.projections.tracks import FOLLOWS_MARK, MAP_TYPE, ProjectionSource, Tracks, owner_of
+from crdtmesh.runtime.durable.projections.tracks import MAP_TYPE, ProjectionSource, Tracks, owner_of
 from crdtmesh.runtime.kernel.kernel import Kernel
 from crdtmesh.runtime.state.history.offsets import offset_in
 from crdtmesh.runtime.state.history.reading import EventsLost, tail_in
 from crdtmesh.runtime.state.linearizable_registers import live_lineage
 
-GAPS_MARK: Final = f"{FOLLOWS_MARK}gaps"
+GAPS_MARK: Final = companion_kinds.GAPS.mark
 
 # The most ranges of missed events that are recorded separately for one projection. Further missed events are only
 # counted, in one overflow record for each handler and cause.

@@ -9,10 +9,10 @@ from collections import OrderedDict
 from contextlib import suppress
 from typing import Final
 
+from crdtmesh.replication.hidden.kind import SEPARATOR
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.state.entries.named_rows import RowBatch
-from crdtmesh.replication.state.entries.operation_ids import SEPARATOR
 from crdtmesh.runtime.address import ActorAddress, address_of
 from crdtmesh.runtime.definition import OPAQUE_TYPE, Follow
 from crdtmesh.runtime.durable.projections.lag import Unapplied, position_of

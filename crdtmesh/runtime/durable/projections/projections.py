@@ -31,9 +31,9 @@ from crdtmesh.common.call_metadata import (
     TIMED_METADATA,
 )
 from crdtmesh.common.levels import OPERATION_METADATA
+from crdtmesh.replication.hidden.kind import SEPARATOR
 from crdtmesh.replication.levels import MAJORITY
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.state.entries.operation_ids import SEPARATOR
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress, address_of
 from crdtmesh.runtime.definition import OPAQUE_TYPE

@@ -10,8 +10,8 @@ from itertools import islice
 from typing import Final
 
 from crdtmesh.common.entry_keys import INSTANCE_SEPARATOR
+from crdtmesh.replication.hidden.kind import SEPARATOR
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.state.entries.operation_ids import SEPARATOR
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress, address_of, state_key
 from crdtmesh.runtime.definition import OPAQUE_TYPE, ActorDefinition

@@ -15,10 +15,10 @@ from typing import Final
 from crdtmesh.common.entry_keys import INSTANCE_SEPARATOR
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.errors import ReplicationError
+from crdtmesh.replication.hidden.kind import SEPARATOR
 from crdtmesh.replication.levels import MAJORITY
 from crdtmesh.replication.outputs import EntryKey, EventRun
 from crdtmesh.replication.state.entries.named_rows import RowBatch
-from crdtmesh.replication.state.entries.operation_ids import SEPARATOR
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import MESH_SYSTEM, OPAQUE_TYPE, ActorDefinition, Follow
 from crdtmesh.runtime.durable.calls.scheduled_calls import ScheduledCalls

@@ -16,19 +16,20 @@ from typing import Any, Final, NamedTuple
 from crdtmesh.common.entry_keys import INSTANCE_SEPARATOR
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
+from crdtmesh.replication.hidden import companion_kinds
+from crdtmesh.replication.hidden.kind import SEPARATOR
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
-from crdtmesh.replication.state.entries.operation_ids import SEPARATOR
 from crdtmesh.runtime.address import ActorAddress, address_of, state_key
 from crdtmesh.runtime.definition import OPAQUE_TYPE, Follow, Handler
 from crdtmesh.runtime.state.history.offsets import SOURCE_BYTES
 
-FOLLOWS_MARK: Final = f"{SEPARATOR}follows{SEPARATOR}"
+FOLLOWS_MARK: Final = companion_kinds.TRACK_START.mark
 """Marks the keys of a projection's hidden entries, which hold its handlers, their start times and its missed events."""
 
-TRACKS_MARK: Final = f"{FOLLOWS_MARK}tracks"
-MAP_TYPE: Final = "LWWMap"
-SINCE_TYPE: Final = "FWWRegister"
+TRACKS_MARK: Final = companion_kinds.TRACKS.mark
+MAP_TYPE: Final = companion_kinds.TRACKS.type_name
+SINCE_TYPE: Final = companion_kinds.TRACK_START.type_name
 
 # How many earlier names of a handler's method are remembered. More than one is needed, because hosts of two or three
 # releases of the program may run at the same time.

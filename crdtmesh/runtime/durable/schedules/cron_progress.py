@@ -16,13 +16,14 @@ from collections.abc import Mapping
 from hashlib import blake2b
 from typing import Final, NamedTuple
 
+from crdtmesh.replication.hidden import companion_kinds
+from crdtmesh.replication.hidden.kind import SEPARATOR
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.state.entries.operation_ids import SEPARATOR
 from crdtmesh.runtime.address import ActorAddress, address_of, declared_as, state_key
 from crdtmesh.runtime.definition import OPAQUE_TYPE
 from crdtmesh.runtime.state.durable_calls import turn_name
 
-CRON_MARK: Final = f"{SEPARATOR}cron{SEPARATOR}"
+CRON_MARK: Final = companion_kinds.CRON.mark
 """Key infix, after an actor's key, of its cron schedules and of the registers that store their progress."""
 
 CRON_BUCKETS: Final = 64

@@ -16,9 +16,10 @@ from typing import Final, NamedTuple
 from crdtmesh.crdts.core.clock import DRIFT_MS_MAX
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.errors import ReplicationError
+from crdtmesh.replication.hidden import mesh_kinds
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.runtime.definition import MESH_SYSTEM, ActorDefinition
+from crdtmesh.runtime.definition import ActorDefinition
 from crdtmesh.runtime.kernel.kernel import Kernel
 
 MS_NS: Final = 1_000_000
@@ -239,4 +240,4 @@ def _stores_occurrences(actor: ActorAddress, period_ms: int) -> bool:
 
 
 def _key(actor: ActorAddress) -> EntryKey:
-    return EntryKey(MESH_SYSTEM, "\x1f".join(("timer starts", *actor)), "LWWRegister")
+    return mesh_kinds.TIMER_STARTS.key("\x1f".join(actor))

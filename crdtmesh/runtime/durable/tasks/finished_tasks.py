@@ -25,8 +25,8 @@ from typing import Final, NamedTuple
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import decode
 from crdtmesh.replication.errors import ReplicationError
+from crdtmesh.replication.hidden import companion_kinds
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.state.entries.operation_ids import SEPARATOR
 from crdtmesh.replication.update import Part
 from crdtmesh.runtime.durable.tasks.absences import AGE_MS_MAX, MARGIN_MS, Absences
 from crdtmesh.runtime.durable.tasks.task import TIME_MS_MAX, ScheduledCall
@@ -41,8 +41,8 @@ RECORDS_MAX: Final = 500_000
 SLICE: Final = 1_000
 """The records that are swept, or indexed, in one loop iteration. Each takes up to 20 µs."""
 
-_MARK: Final = f"{SEPARATOR}finished{SEPARATOR}"
-_TYPE: Final = "ORSet"
+_MARK: Final = companion_kinds.FINISHED_TASKS.mark
+_TYPE: Final = companion_kinds.FINISHED_TASKS.type_name
 
 # An entry gets no further batch once it has this many records, because its whole row is rewritten after a change.
 _ENTRY_RECORDS: Final = 128
@@ -163,17 +163,14 @@ class FinishedTasks:
             key = self._open[task.system, shard] = EntryKey(task.system, f"{anchor}{_MARK}{name}", _TYPE)
         return key
 
-    def changed(self, key: EntryKey) -> bool:
-        """Handles a change of a hidden entry. Returns whether it is an entry of records."""
-        if key.type_name != _TYPE or _MARK not in key.key:
-            return False
+    def changed(self, key: EntryKey) -> None:
+        """Handles a change of an entry of records."""
         if self._read_ns != self._kernel.now_ns:
             self._read, self._read_ns = 0, self._kernel.now_ns
         if self._read < SLICE:
             self.read(key)
         else:  # a shard transfer reports all its hidden entries at once
             self._unread[key] = None
-        return True
 
     @property
     def has_unread(self) -> bool:

@@ -22,10 +22,11 @@ from crdtmesh.crdts.core import values
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.errors import CodecError
+from crdtmesh.replication.hidden import companion_kinds
+from crdtmesh.replication.hidden.kind import SEPARATOR
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.state.entries.entry import EntryView
-from crdtmesh.replication.state.entries.operation_ids import SEPARATOR
 from crdtmesh.replication.update import Part
 from crdtmesh.runtime.state.history.events import Event, columns_of, event_of
 from crdtmesh.runtime.state.history.tail import PART, Tail
@@ -39,7 +40,7 @@ PARTS: Final = BLOCK // PART
 # remove the rest.
 CLEARED_MAX: Final = 32
 
-EVENTS_MARK: Final = f"{SEPARATOR}events{SEPARATOR}"
+EVENTS_MARK: Final = companion_kinds.HISTORY_BLOCK.mark
 """Marks the entries that hold an actor's events. Their keys are the key of the state, this mark, and a suffix."""
 
 PART_MARK: Final = f"{SEPARATOR}part{SEPARATOR}"
@@ -49,8 +50,8 @@ PART_MARK: Final = f"{SEPARATOR}part{SEPARATOR}"
 # limit is low because the entry is written together with the state, which may take 3 of the 4 MiB of a write.
 SHARED_BYTES_MAX: Final = 384 * 1024
 
-OPEN_TYPE: Final = "LWWMap"
-BLOCK_TYPE: Final = "FWWRegister"
+OPEN_TYPE: Final = companion_kinds.HISTORY_INDEX.type_name
+BLOCK_TYPE: Final = companion_kinds.HISTORY_BLOCK.type_name
 
 # The limit on the decompressed size of a block of events, as a guard against corrupt data. The size of real events is
 # already bounded, because they were once embedded in a state.

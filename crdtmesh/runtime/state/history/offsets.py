@@ -28,9 +28,9 @@ from typing import Final, NamedTuple
 
 from crdtmesh.common.call_metadata import EVENT_ID_PREFIX
 from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.replication.hidden import companion_kinds
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
-from crdtmesh.replication.state.entries.operation_ids import SEPARATOR
 from crdtmesh.replication.update import Part
 
 INSIDE_MAX: Final = 64
@@ -45,10 +45,10 @@ MOVED_AT_ONCE: Final = 32
 SOURCE_BYTES: Final = 12
 """The size of the hash that identifies an offset. It covers the source actor and the projection's handler."""
 
-PLACES_MARK: Final = f"{SEPARATOR}places{SEPARATOR}"
+PLACES_MARK: Final = companion_kinds.OFFSET.mark
 """Marks the entries that hold a projection's offsets. Their keys are the key of the state, this mark, and a suffix."""
 
-PLACE_TYPE: Final = "MaxRegister"
+PLACE_TYPE: Final = companion_kinds.OFFSET.type_name
 
 _HEAD: Final = Struct(">QQ")
 """The header of a projection's embedded offsets.

@@ -20,12 +20,12 @@ from crdtmesh.crdts.core.scalars import pack_flat, unpack_scalars
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.errors import CodecError
 from crdtmesh.replication.agreement.registers import REGISTER_TYPE, decoded
+from crdtmesh.replication.hidden import companion_kinds
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
-from crdtmesh.replication.state.entries.operation_ids import SEPARATOR
 from crdtmesh.replication.update import Part
 
-ROWS_MARK: Final = f"{SEPARATOR}rows{SEPARATOR}"
+ROWS_MARK: Final = companion_kinds.VIEW_ROW.mark
 
 # The most view rows that one write moves out of a projection's state, into separate entries. The write may move offsets
 # too. Rows and offsets together must stay below COMPANIONS_PER_EVENT_MAX, so that the write is atomic.

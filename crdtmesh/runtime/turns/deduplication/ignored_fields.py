@@ -15,9 +15,11 @@ from collections.abc import Iterable
 from typing import Any, Final
 
 from crdtmesh.common.call_metadata import ATTEMPT_METADATA, JOB_ENDED_METADATA
-from crdtmesh.common.entry_keys import IGNORED_FIELDS_PREFIX, INSTANCE_SEPARATOR, MESH_SYSTEM
+from crdtmesh.common.entry_keys import INSTANCE_SEPARATOR
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.replication.hidden import mesh_kinds
+from crdtmesh.replication.hidden.kind import HiddenKind
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.entries.operation_ids import IdSource
 from crdtmesh.runtime.address import ActorAddress
@@ -32,10 +34,10 @@ from crdtmesh.runtime.turns.deduplication.task_pins import StoredWork
 _END_MARGIN_MS: Final = 10_000
 
 
-def action_key(prefix: str, type_name: str, actor: ActorAddress, action: str) -> EntryKey:
+def action_key(kind: HiddenKind, actor: ActorAddress, action: str) -> EntryKey:
     """Returns the key of a set of an action's fields. The actor and the action must have their stored names."""
     names = (actor.system, actor.parent or actor.name, action)
-    return EntryKey(MESH_SYSTEM, prefix + INSTANCE_SEPARATOR.join(names), type_name)
+    return kind.key(INSTANCE_SEPARATOR.join(names))
 
 
 def ending(names: Iterable[str], now_ms: int) -> list[Operation]:
@@ -62,7 +64,7 @@ def may_lack_field(kernel: Kernel, turn: Turn) -> bool:
         return True
     if not turn.work.owner or turn.origin is Origin.PLAIN:
         return False
-    view = kernel.replica.read(action_key(IGNORED_FIELDS_PREFIX, "ORSet", turn.actor, turn.action))
+    view = kernel.replica.read(action_key(mesh_kinds.IGNORED_FIELDS, turn.actor, turn.action))
     if view is None:
         return False
     elements: Any = view.value()

@@ -15,8 +15,9 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import VALUE_SIZE_BYTES_MAX
 from crdtmesh.crdts.errors import CrdtError
 from crdtmesh.replication.errors import ReplicationError
+from crdtmesh.replication.hidden import companion_kinds
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.state.entries.operation_ids import SEPARATOR, Answer
+from crdtmesh.replication.state.entries.operation_ids import Answer
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.kernel.kernel import Kernel
 from crdtmesh.runtime.origins import Origin
@@ -28,8 +29,8 @@ from crdtmesh.runtime.turns.deduplication.task_pins import StoredWork
 
 PIPED_BYTES_MAX: Final = VALUE_SIZE_BYTES_MAX - 1_024
 
-_MARK: Final = f"{SEPARATOR}piped{SEPARATOR}"
-_TYPE: Final = "LWWRegister"
+_MARK: Final = companion_kinds.PIPED_RESULT.mark
+_TYPE: Final = companion_kinds.PIPED_RESULT.type_name
 
 _SWEEP_NS: Final = 60_000_000_000
 _SWEEP_MAX: Final = 1_024

@@ -10,10 +10,9 @@ from crdtmesh.common.call_metadata import RECEIPT_METADATA
 from crdtmesh.common.retry_policy import RetryPolicy, checked_policy
 from crdtmesh.common.sites import caller_of, short_hash, site_in
 from crdtmesh.crdts.core.operations import Operation
-from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.hidden import mesh_kinds
 from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.state.entries.operation_ids import PENDING_ROUTE
-from crdtmesh.runtime.definition import MESH_SYSTEM
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import CallFailure, not_applied
 from crdtmesh.runtime.records.records import Turn
@@ -21,7 +20,7 @@ from crdtmesh.runtime.refusals import is_rights_unreachable, refusal_value, refu
 from crdtmesh.runtime.state import receipts
 from crdtmesh.runtime.state.receipts import Attempt, Record
 
-_FORGOTTEN: Final = EntryKey(MESH_SYSTEM, "remote\x1fforgotten", "LWWMap")
+_FORGOTTEN: Final = mesh_kinds.FORGOTTEN_SITES.key()
 
 _UNCONFIRMED: Final = "unconfirmed_calls"
 _RETRY: Final = "retry_policy"

@@ -26,8 +26,9 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.stores import KeyedDots
 from crdtmesh.crdts.errors import CrdtError
 from crdtmesh.replication.errors import ReplicationError
+from crdtmesh.replication.hidden import companion_kinds
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.state.entries.operation_ids import HOLDS_MAX, OVERDUE_MS_MAX, PRUNE_EVERY, SEPARATOR
+from crdtmesh.replication.state.entries.operation_ids import HOLDS_MAX, OVERDUE_MS_MAX, PRUNE_EVERY
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import declared_as
 from crdtmesh.runtime.kernel.kernel import Kernel
@@ -36,8 +37,8 @@ from crdtmesh.runtime.state.ancestry import UNKNOWN_BIRTH_MS
 from crdtmesh.runtime.state.history.offsets import delivery_in
 from crdtmesh.runtime.state.receipts import CALL_CHARS, parse_attempt, receipts_in
 
-MARK: Final = f"{SEPARATOR}site-work{SEPARATOR}"
-TYPE: Final = "ORSet"
+MARK: Final = companion_kinds.SITE_WORK.mark
+TYPE: Final = companion_kinds.SITE_WORK.type_name
 
 KEPT_MS: Final = OVERDUE_MS_MAX + 24 * 3_600_000
 """How long a record lasts after an attempt. The site may retry its dead letter for a week."""

@@ -339,6 +339,13 @@ def test_write_may_not_wait_once_its_process_has_seen_a_long_ttl() -> None:
 def test_queues_are_empty_after_quiet_and_no_identity_is_invented() -> None:
     assert [] == checkers.nothing_queued(History(), [final({})])
     assert checkers.nothing_queued(History(), [FinalState("n1", b"", {}, {}, queued_bytes=1)])
+
+
+def test_undeclared_hidden_entry_fails_a_run() -> None:
+    undeclared = [EntryKey("_mesh", "notes\x1f", "ORSet")]
+
+    assert [] == checkers.hidden_entries_declared(History(), [final({})])
+    assert checkers.hidden_entries_declared(History(), [FinalState("n1", b"", {}, {}, undeclared=undeclared)])
     history = History(identities=1)
     assert [] == checkers.known_identities(history, [final({}, {A: 1})])
     assert checkers.known_identities(history, [final({}, {A: 1, B: 1})])

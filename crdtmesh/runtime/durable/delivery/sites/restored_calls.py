@@ -13,8 +13,8 @@ from typing import Final
 from crdtmesh.crdts.core.clock import Stamp
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.errors import ReplicationError
+from crdtmesh.replication.hidden import mesh_kinds
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.runtime.definition import MESH_SYSTEM
 from crdtmesh.runtime.durable.tasks.task import FORCED_NOTE, ScheduledCall
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.kernel.kernel import Kernel
@@ -28,7 +28,7 @@ FROM_BACKUP: Final = CallFailure(
     "it came with a backup, and the other cluster may have applied it; if not, use crdtmesh calls retry --force",
 )
 
-_RESTORED_KEY: Final = EntryKey(MESH_SYSTEM, "remote\x1frestored", "LWWMap")
+_RESTORED_KEY: Final = mesh_kinds.RESTORED.key()
 
 
 def is_restored(kernel: Kernel, task: ScheduledCall) -> bool:
@@ -53,16 +53,12 @@ def share_restore(kernel: Kernel) -> None:
 
 def delivered_ms(kernel: Kernel, system: str) -> int:
     """Returns the latest due time of a call that may have reached a remote system."""
-    return _latest_ms(kernel, _delivered_key(system))
+    return _latest_ms(kernel, mesh_kinds.DELIVERED.key(system))
 
 
 def record_delivery(kernel: Kernel, task: ScheduledCall) -> None:
     """Raises `delivered_ms` to a call's due time. Call it before the call is removed."""
-    _raise_to(kernel, _delivered_key(task.actor.system), task.at_ms)
-
-
-def _delivered_key(system: str) -> EntryKey:
-    return EntryKey(MESH_SYSTEM, f"remote\x1fdelivered\x1f{system}", "LWWMap")
+    _raise_to(kernel, mesh_kinds.DELIVERED.key(task.actor.system), task.at_ms)
 
 
 def _latest_ms(kernel: Kernel, key: EntryKey) -> int:
