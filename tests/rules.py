@@ -157,7 +157,7 @@ ROWS: Final = (
     Row(
         "How many turns does a host get?",
         "About 50 ms of turns that it has not started. Turns that are running do not count.",
-        "crdtmesh/runtime/records/start_window.py",
+        "crdtmesh/runtime/model/start_window.py",
         "tests/unit/crdtmesh/runtime/turns/mailboxes/test_backlogs.py::test_async_or_older_host_gets_all_turns_at_once",
     ),
     Row(
@@ -190,7 +190,7 @@ ROWS: Final = (
         ("After its idle timeout, or earlier if memory is short."),
         "crdtmesh/runtime/routing/lifecycle.py",
         (
-            "tests/unit/crdtmesh/runtime/records/test_activation.py::test_idle_actor_is_passivated_and_its_next_turn_gets_the_whole_state"
+            "tests/unit/crdtmesh/runtime/model/test_activation.py::test_idle_actor_is_passivated_and_its_next_turn_gets_the_whole_state"
         ),
     ),
     Row(

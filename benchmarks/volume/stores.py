@@ -19,7 +19,7 @@ from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.crdts.core.dots import DOT_BITS, ReplicaTable
 from crdtmesh.crdts.core.scalars import Scalar, pack_flat, pack_scalar
 from crdtmesh.crdts.core.writer import ONE_DOT
-from crdtmesh.persistence.base import Record, StateRecord
+from crdtmesh.persistence.base import StateRecord, StoreWrite
 from crdtmesh.persistence.row_codec import checksum_of
 from crdtmesh.persistence.store_files import DATABASE_NAME
 from crdtmesh.replication.agreement.ballots import Ballot
@@ -78,7 +78,7 @@ def add_entries(data_dirs: Sequence[Path], entries: Iterable[Written]) -> None:
 
 
 def _promise_rows(states: list[EntryKey]) -> dict[bytes, bytes]:
-    records: list[Record] = []
+    records: list[StoreWrite] = []
     promises = Promises(records.append, lambda: 0)
     for key in states:
         promises.promise(key, _BALLOT)

@@ -190,13 +190,13 @@ def store_variables(system: ActorSystem, credentials: Files, existing: Files, *,
             raise Rejected(f"{where}: port is not a port number")
         found["PROXY_DATABASE_SSL"] = str(system.uses_ssl).lower().encode()
         found["PROXY_DATABASE_SSL_VERIFY"] = str(system.verifies_ssl).lower().encode()
-    given, kept = credentials.get("encryptionKey", b"").strip(), existing.get(STORAGE_KEY, b"")
+    given, stored = credentials.get("encryptionKey", b"").strip(), existing.get(STORAGE_KEY, b"")
     if given and not _is_storage_key(given):
         raise Rejected(f"{where}: encryptionKey must be 32 bytes in base64, as from `openssl rand -base64 32`")
-    if has_data and given and kept and given != kept:
+    if has_data and given and stored and given != stored:
         raise Rejected(f"{where}: encryptionKey differs from the key that the system's data is encrypted with")
-    if given or kept or system.is_encrypted or system.store != "native":
-        found[STORAGE_KEY] = given or kept or base64.b64encode(secrets.token_bytes(32))
+    if given or stored or system.is_encrypted or system.store != "native":
+        found[STORAGE_KEY] = given or stored or base64.b64encode(secrets.token_bytes(32))
     return found
 
 

@@ -223,7 +223,7 @@ def _secrets(
     folder = root / name
     given = _given_secret(system, system.credentials, documents) if system.credentials else {}
     keys = _keys(name, root, now)._replace(callers=connections.partners, caller_role=connections.role)
-    store = _kept(
+    store = _reused(
         folder / names.store_secret(name), lambda old: credentials.store_variables(system, given, old, has_data=True)
     )
     yield objects.secret(names.client_secret(name), name, keys.client)
@@ -243,20 +243,20 @@ def _secrets(
             return credentials.identity_files(name, host, pods, keys, old, now=now)
 
         secret = names.identity_secret(host.name)
-        yield objects.secret(secret, name, _kept(folder / secret, identity), host.name)
+        yield objects.secret(secret, name, _reused(folder / secret, identity), host.name)
 
 
 def _keys(name: str, root: Path, now: dt.datetime) -> credentials.Keys:
     folder = root / name
-    authority = _kept(
+    authority = _reused(
         folder / names.authority_secret(name), lambda old: credentials.authority_files(name, old, now=now)
     )
-    client = _kept(folder / names.client_secret(name), lambda old: credentials.client_files(authority, old))
-    metrics = _kept(folder / names.metrics_secret(name), lambda old: credentials.client_files(authority, old))
+    client = _reused(folder / names.client_secret(name), lambda old: credentials.client_files(authority, old))
+    metrics = _reused(folder / names.metrics_secret(name), lambda old: credentials.client_files(authority, old))
     return credentials.Keys(authority, client, metrics)
 
 
-def _kept(folder: Path, renewed: Callable[[Files], Files]) -> Files:
+def _reused(folder: Path, renewed: Callable[[Files], Files]) -> Files:
     """Renews a Secret that is stored as the files of a folder, and returns its entries."""
     old = {path.name: read_secret(path) for path in folder.glob("[!.]*")}
     new = renewed(old)

@@ -54,8 +54,8 @@ class OpaqueStore:
 
     def __init__(self, parts: Mapping[bytes, frozenset[Dot]] | None = None) -> None:
         given = {} if parts is None else parts
-        kept = (Part(sealed, live) for sealed, live in sorted(given.items()) if live)
-        self.parts: Final = tuple(part for part in kept if not any(map(part.live.__lt__, given.values())))
+        live_parts = (Part(sealed, live) for sealed, live in sorted(given.items()) if live)
+        self.parts: Final = tuple(part for part in live_parts if not any(map(part.live.__lt__, given.values())))
         self.live: Final[frozenset[Dot]] = frozenset().union(*(part.live for part in self.parts))
 
     def __eq__(self, other: object) -> bool:

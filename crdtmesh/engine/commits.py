@@ -18,7 +18,7 @@ from queue import Empty, SimpleQueue
 from typing import Final
 
 from crdtmesh.engine.ports import Counters
-from crdtmesh.persistence.base import LogRecord, Record
+from crdtmesh.persistence.base import LogRecord, StoreWrite
 from crdtmesh.replication.outputs import Persist
 
 COMMIT_WAIT_S: Final = 0.005
@@ -40,7 +40,7 @@ class Commits:
 
     def __init__(
         self,
-        write: Callable[[int, Sequence[Record]], None],
+        write: Callable[[int, Sequence[StoreWrite]], None],
         take: Callable[[int, str | None], None],
         counters: Counters,
         *,
@@ -117,7 +117,7 @@ class Commits:
         return is_awaited and self._on_disk > self._reported
 
 
-def _is_small(records: Sequence[Record]) -> bool:
+def _is_small(records: Sequence[StoreWrite]) -> bool:
     size_bytes = 0
     for record in records:
         if not isinstance(record, LogRecord):

@@ -156,8 +156,8 @@ class InvitationBook:
             IdentityError: too many are open, or the file can't be used.
         """
         with locked(self._path):
-            kept = [found for found in self._read() if found.is_open(now_s)]
-            if len(kept) >= INVITATIONS_MAX:
+            still_open = [found for found in self._read() if found.is_open(now_s)]
+            if len(still_open) >= INVITATIONS_MAX:
                 raise IdentityError(
                     f"{INVITATIONS_MAX} invitations are open; wait until one ends, or remove {self._path}"
                 )
@@ -169,7 +169,7 @@ class InvitationBook:
                 expires_s=expires_s,
                 name=name,
             )
-            self._write([*kept, made])
+            self._write([*still_open, made])
 
     def cancel_all(self) -> None:
         """Ends all open invitations.

@@ -35,7 +35,7 @@ from crdtmesh.identity.errors import IdentityError
 from crdtmesh.identity.files import FILE_SIZE_BYTES_MAX, IdentityFolder, append_line, read_secret
 from crdtmesh.identity.invitations import InvitationBook, Refused, Token
 from crdtmesh.identity.names import Name, parse
-from crdtmesh.identity.revocations import Record, RevocationList, encode_records, parse_records
+from crdtmesh.identity.revocations import RevocationList, SignedRevocation, encode_records, parse_records
 from crdtmesh.observability import logs
 
 _LOG: Final = logging.getLogger("crdtmesh.identity")
@@ -75,7 +75,7 @@ class Granted:
     gossip: str
     local_host: str
     inviter: str
-    revocations: tuple[Record, ...] = ()
+    revocations: tuple[SignedRevocation, ...] = ()
 
 
 class JoinServer:

@@ -46,7 +46,7 @@ _LINE: Final = re.compile(
 
 
 @dataclass(frozen=True, slots=True)
-class Record:
+class SignedRevocation:
     """One signed statement. Records are compared without their signatures, because ECDSA's are not unique."""
 
     kind: str
@@ -56,7 +56,7 @@ class Record:
     signature: bytes = field(default=b"", compare=False)
 
     @classmethod
-    def parse(cls, line: str) -> Record:
+    def parse(cls, line: str) -> SignedRevocation:
         """Parses a record, without checking its signature.
 
         Raises:
@@ -103,20 +103,20 @@ class RevocationList:
         self._path = path
         self._cluster_uri = f"spiffe://{cluster}"
         self._authorities = authorities
-        self._records: dict[str, Record] = {}
+        self._records: dict[str, SignedRevocation] = {}
         self.is_stored = True
 
     @property
-    def records(self) -> tuple[Record, ...]:
+    def records(self) -> tuple[SignedRevocation, ...]:
         """All records, sorted by subject."""
         return tuple(record for _, record in sorted(self._records.items()))
 
     @property
-    def order(self) -> Record | None:
+    def order(self) -> SignedRevocation | None:
         """The newest order to rotate the gossip key."""
         return self._records.get(self._cluster_uri)
 
-    def record_of(self, holder: Name) -> Record | None:
+    def record_of(self, holder: Name) -> SignedRevocation | None:
         """Returns the revocation or readmission of a name, if there is one."""
         return self._records.get(holder.uri)
 
@@ -134,7 +134,7 @@ class RevocationList:
 
         return record.kind == REVOKE or not certificate or record.key_hash != public_key_hash(certificate)
 
-    def merge(self, records: Iterable[Record]) -> list[str]:
+    def merge(self, records: Iterable[SignedRevocation]) -> list[str]:
         """Applies the valid, newer records in memory. Returns a reason for each record that it refused."""
         refusals = []
         for record in records:
@@ -203,20 +203,20 @@ class RevocationList:
 
     def _sign(self, authority: Authority, kind: str, subject: str, key_hash: str) -> None:
         serial = 1 + max((record.serial for record in self.records), default=0)
-        record = Record(kind, serial, subject, key_hash)
+        record = SignedRevocation(kind, serial, subject, key_hash)
         refusals = self.merge([replace(record, signature=authority.signature(record.signed_bytes))])
         if "list_full" in refusals:
             raise IdentityError(f"the revocation list holds at most {RECORDS_MAX} names; replace the CA to empty it")
         assert not refusals
 
-    def _is_authentic(self, record: Record) -> bool:
+    def _is_authentic(self, record: SignedRevocation) -> bool:
         from crdtmesh.identity.certificates import is_signed
 
         is_ours = f"{record.subject}/".startswith(f"{self._cluster_uri}/")
         return is_ours and is_signed(record.signed_bytes, record.signature, self._authorities)
 
 
-def parse_records(text: str) -> tuple[Record, ...]:
+def parse_records(text: str) -> tuple[SignedRevocation, ...]:
     """Parses one record from each line that is not blank.
 
     Raises:
@@ -225,15 +225,15 @@ def parse_records(text: str) -> tuple[Record, ...]:
     lines = [line for line in text.splitlines() if line.strip()]
     if len(lines) > RECORDS_MAX:
         raise IdentityError(f"expected at most {RECORDS_MAX} revocation records, got {len(lines)}")
-    return tuple(map(Record.parse, lines))
+    return tuple(map(SignedRevocation.parse, lines))
 
 
-def encode_records(records: Iterable[Record]) -> str:
+def encode_records(records: Iterable[SignedRevocation]) -> str:
     """Returns the text that `parse_records` reads."""
     return "".join(f"{record.line}\n" for record in records)
 
 
-def digest_of(records: Iterable[Record]) -> str:
+def digest_of(records: Iterable[SignedRevocation]) -> str:
     """Returns 24 hexadecimal digits that identify a set of records."""
     return hashlib.sha256(b"\n".join(sorted(record.signed_bytes for record in records))).hexdigest()[:24]
 

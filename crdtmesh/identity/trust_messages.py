@@ -8,7 +8,7 @@ from typing import Any, Final, TypeVar
 
 from crdtmesh.identity.errors import IdentityError
 from crdtmesh.identity.files import FILE_SIZE_BYTES_MAX
-from crdtmesh.identity.revocations import Record, encode_records, parse_records
+from crdtmesh.identity.revocations import SignedRevocation, encode_records, parse_records
 
 # A full revocation list, and ample space for the other fields.
 MESSAGE_SIZE_BYTES_MAX: Final = FILE_SIZE_BYTES_MAX + 16 * 1024
@@ -32,7 +32,7 @@ class TrustMessage:
         certificate, refusal: the renewed certificate, or why there is none. Both are empty without the CA's key.
     """
 
-    records: tuple[Record, ...] = ()
+    records: tuple[SignedRevocation, ...] = ()
     is_stored: bool = False
     lacks_key: bool = False
     gossip_key: bytes = b""

@@ -29,7 +29,7 @@ from crdtmesh.node.background import start_task
 from crdtmesh.node.members.own_address import OwnAddress, guess_address
 from crdtmesh.node.security.revoked_tokens import RevokedTokens
 from crdtmesh.node.security.security import NodeSecurity
-from crdtmesh.node.warnings.table import Condition
+from crdtmesh.node.warnings.catalog import Condition
 from crdtmesh.observability import logs
 from crdtmesh.persistence.node_files import NodeFiles
 from crdtmesh.replication.errors import ReplicationError

@@ -26,9 +26,9 @@ from crdtmesh.node.data.storage import NodeStorage
 from crdtmesh.node.rights.counter_rights import held
 from crdtmesh.node.rights.own_rights import NotAgreed, runs_in, take_back
 from crdtmesh.node.voting.voters import Voters
-from crdtmesh.node.warnings.table import Condition
+from crdtmesh.node.warnings.catalog import Condition
 from crdtmesh.observability import logs
-from crdtmesh.persistence.backend import TABLES, Table, before_first
+from crdtmesh.persistence.backend import TABLES, StoreTable, before_first
 from crdtmesh.persistence.errors import StorageError, StoreInUse
 from crdtmesh.persistence.node_files import POOL_RESTORED, RUNS, node_names_in
 from crdtmesh.persistence.sql import unheld
@@ -133,7 +133,7 @@ def _read_contents(options: SqlOptions, row: StoreRow) -> _Contents:
         if not key.startswith(STEP_KIND):
             break
         contents.events.add_state_row(key, data)
-    after: dict[Table, Any] = {table: before_first(table) for table in TABLES}
+    after: dict[StoreTable, Any] = {table: before_first(table) for table in TABLES}
     after["state"] = SHARD_KIND
     for table, key, data in unheld.read_rows(options, row, after):
         if table == "state":

@@ -25,7 +25,7 @@ from typing import Final
 from crdtmesh.engine.engine import Engine
 from crdtmesh.links.greeting import Greeter
 from crdtmesh.node.actors.announcer import Announcer
-from crdtmesh.node.warnings.table import Condition
+from crdtmesh.node.warnings.catalog import Condition
 from crdtmesh.runtime.standing.rules import Standing
 from crdtmesh.runtime.upgrade import MESH_VERSION
 from crdtmesh.version import __version__

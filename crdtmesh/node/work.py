@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from typing import Final, TypeVar
 
 from crdtmesh.common.terminal_text import counted
-from crdtmesh.node.warnings.table import Condition
+from crdtmesh.node.warnings.catalog import Condition
 from crdtmesh.observability.work import LagRow, PauseRow, Work, WorkRow
 from crdtmesh.runtime.address import ActorAddress, declared_as
 from crdtmesh.runtime.runtime import Runtime

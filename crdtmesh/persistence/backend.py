@@ -11,10 +11,10 @@ from typing import Any, Final, Literal, Protocol
 
 from crdtmesh.persistence.base import StoreMeta
 
-Table = Literal["files", "state", "log"]
-TABLES: Final[tuple[Table, ...]] = ("files", "state", "log")
+StoreTable = Literal["files", "state", "log"]
+TABLES: Final[tuple[StoreTable, ...]] = ("files", "state", "log")
 
-Row = tuple[Any, int, bytes]
+StoredRow = tuple[Any, int, bytes]
 """Key, checksum and data as stored. The key is a number in the log, and bytes in the other tables."""
 
 Checksums = tuple[int, int]
@@ -44,9 +44,9 @@ class Transaction:
         ends_set_back: whether to clear `StoreMeta.is_set_back`.
     """
 
-    appended: list[Row] = field(default_factory=list)
-    replaced: dict[Table, list[Row]] = field(default_factory=dict)
-    deleted: dict[Table, list[bytes]] = field(default_factory=dict)
+    appended: list[StoredRow] = field(default_factory=list)
+    replaced: dict[StoreTable, list[StoredRow]] = field(default_factory=dict)
+    deleted: dict[StoreTable, list[bytes]] = field(default_factory=dict)
     log_first: int = 0
     format_version: int = 0
     encryption: str = ""
@@ -62,7 +62,7 @@ class Transaction:
 class Snapshot(Protocol):
     """A consistent view of a store's rows as of one commit."""
 
-    def pages(self, table: Table) -> Iterator[Sequence[Row]]:
+    def pages(self, table: StoreTable) -> Iterator[Sequence[StoredRow]]:
         """Yields all rows of a table in key order, a few hundred at a time.
 
         Raises:
@@ -107,7 +107,7 @@ class Backend(Protocol):
         """Counts the rows to re-encrypt: those whose checksum, which names the encryption key, is outside the range."""
         ...
 
-    def rows_outside(self, table: Table, checksums: Checksums, after: Any) -> list[Row]:
+    def rows_outside(self, table: StoreTable, checksums: Checksums, after: Any) -> list[StoredRow]:
         """Returns the next rows whose checksum is outside the range, in key order; a few megabytes at most."""
         ...
 
@@ -120,6 +120,6 @@ class Backend(Protocol):
         ...
 
 
-def before_first(table: Table) -> Any:
+def before_first(table: StoreTable) -> Any:
     """Returns a key that sorts before all rows of a table."""
     return 0 if table == "log" else b""

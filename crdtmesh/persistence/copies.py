@@ -11,7 +11,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
-from crdtmesh.persistence.backend import TABLES, Rewritten, Row, Snapshot, Table
+from crdtmesh.persistence.backend import TABLES, Rewritten, Snapshot, StoredRow, StoreTable
 from crdtmesh.persistence.base import StoreMeta
 from crdtmesh.persistence.errors import CorruptRecord, StoreExists, StoreInUse, StoreUnusable
 from crdtmesh.persistence.meta_checks import check_format
@@ -36,7 +36,7 @@ class Copied(NamedTuple):
     log_rows: int
     size_bytes: int
     replaced: Sequence[str] = ()
-    kept: Sequence[str] = ()
+    remaining: Sequence[str] = ()
 
 
 class Source(NamedTuple):
@@ -102,7 +102,7 @@ class Copy:
         pages = (self._codec.decode("files", page) for page in self._source.snapshot.pages("files"))
         return {name.decode(): data for page in pages for name, data in zip(*page, strict=True)}
 
-    def pages(self, table: Table) -> Iterator[Sequence[Row]]:
+    def pages(self, table: StoreTable) -> Iterator[Sequence[StoredRow]]:
         """Yields the copy's rows of a table. Complexity: O(rows), with a bounded number of them in memory.
 
         Raises:
@@ -139,7 +139,7 @@ class _FileSnapshot(SqliteSnapshot):
         super().__init__(connection, path)
         self._was_at_rest = was_at_rest
 
-    def pages(self, table: Table) -> Iterator[Sequence[Row]]:
+    def pages(self, table: StoreTable) -> Iterator[Sequence[StoredRow]]:
         yield from super().pages(table)
         if self._was_at_rest and log_of(self._path).exists():
             raise StoreInUse(f"{self._path} was opened by its node meanwhile; try again")

@@ -21,7 +21,7 @@ import zlib
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
-from crdtmesh.persistence.backend import Checksums, Row, Table
+from crdtmesh.persistence.backend import Checksums, StoredRow, StoreTable
 from crdtmesh.persistence.errors import CorruptRecord, StoreKeyMissing, shown
 
 if TYPE_CHECKING:
@@ -107,7 +107,7 @@ class RowCodec:
         mac = hmac.digest(self._derived(key_ids[0], b"key list"), listed.encode(), "sha256")
         return f"{listed}:{mac[:16].hex()}"
 
-    def encode(self, table: Table, keys: Sequence[Any], contents: Sequence[bytes]) -> list[Row]:
+    def encode(self, table: StoreTable, keys: Sequence[Any], contents: Sequence[bytes]) -> list[StoredRow]:
         """Returns the rows to store for these keys and contents."""
         if self.key_id == PLAIN:
             return list(zip(keys, _checksums(table, keys, contents), contents, strict=True))
@@ -121,7 +121,7 @@ class RowCodec:
         bodies = map(encrypt, nonces, contents, _associated(table, keys))
         return [(key, checksum, nonce + body) for key, nonce, body in zip(keys, nonces, bodies, strict=True)]
 
-    def decode(self, table: Table, rows: Sequence[Row]) -> tuple[Sequence[Any], Sequence[bytes]]:
+    def decode(self, table: StoreTable, rows: Sequence[StoredRow]) -> tuple[Sequence[Any], Sequence[bytes]]:
         """Verifies a non-empty list of stored rows, and returns their keys and their contents.
 
         Raises:
@@ -132,7 +132,7 @@ class RowCodec:
         return keys, [self._decoded(table, *row) for row in rows] if contents is None else contents
 
     def _decoded_together(
-        self, table: Table, keys: Sequence[Any], checksums: Sequence[int], stored: Sequence[bytes]
+        self, table: StoreTable, keys: Sequence[Any], checksums: Sequence[int], stored: Sequence[bytes]
     ) -> Sequence[bytes] | None:
         """Fast path that decodes all rows in C loops. Returns None if the rows have to be decoded one by one."""
         try:
@@ -147,7 +147,7 @@ class RowCodec:
         except Exception:  # the slow path names the row and the cause
             return None
 
-    def _decoded(self, table: Table, key: Any, checksum: int, data: bytes) -> bytes:
+    def _decoded(self, table: StoreTable, key: Any, checksum: int, data: bytes) -> bytes:
         where = f"{table} row {shown(key)}"
         # SQLite may return any type from a damaged page.
         if not isinstance(key, int if table == "log" else bytes) or not isinstance(data, bytes):
@@ -188,13 +188,13 @@ class RowCodec:
         return HKDF(SHA256(), length=32, salt=None, info=b"crdtmesh storage " + purpose).derive(self._keys[key_id])
 
 
-def _checksums(table: Table, keys: Sequence[Any], contents: Sequence[bytes]) -> list[int]:
+def _checksums(table: StoreTable, keys: Sequence[Any], contents: Sequence[bytes]) -> list[int]:
     if table == "log":
         return list(map(zlib.crc32, contents))
     return list(map(zlib.crc32, contents, map(zlib.crc32, keys)))
 
 
-def _associated(table: Table, keys: Sequence[Any]) -> list[bytes]:
+def _associated(table: StoreTable, keys: Sequence[Any]) -> list[bytes]:
     """Returns the associated data of rows: the table's first letter and the key."""
     if table == "log":
         return [b"l%d" % key for key in keys]

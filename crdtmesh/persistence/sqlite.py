@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from crdtmesh.persistence import state_table
-from crdtmesh.persistence.backend import TABLES, Checksums, MetaCheck, Row, Table, Transaction
+from crdtmesh.persistence.backend import TABLES, Checksums, MetaCheck, StoredRow, StoreTable, Transaction
 from crdtmesh.persistence.base import Completion, StoreMeta
 from crdtmesh.persistence.directory_lock import PATIENCE_S, DirectoryLock, lock
 from crdtmesh.persistence.errors import CorruptRecord, StoreFailed, WriteLocked, WriteRefused, shown
@@ -55,13 +55,13 @@ _INSERTED_AT_ONCE: Final = 64
 
 # Size to which the write-ahead log's file is truncated. SQLite normally restarts the log at about 4 MB, but a long read
 # such as a backup makes it grow, and the file would keep that size.
-LOG_FILE_BYTES_KEPT: Final = 16 * 1024 * 1024
+LOG_FILE_BYTES_RETAINED: Final = 16 * 1024 * 1024
 
 # Bounds of one re-encryption transaction, which delays the next commit while it runs.
 _SLICE_ROWS: Final = 1_024
 _SLICE_BYTES: Final = 4 << 20
 
-_KEY_COLUMNS: Final[dict[Table, str]] = {"files": "key", "state": "key", "log": "id"}
+_KEY_COLUMNS: Final[dict[StoreTable, str]] = {"files": "key", "state": "key", "log": "id"}
 
 _SET_META: Final = "INSERT OR REPLACE INTO meta (name, value) VALUES (?, ?)"
 
@@ -108,7 +108,7 @@ class SqliteSnapshot:
         self._connection = connection
         self._path = path
 
-    def pages(self, table: Table) -> Iterator[Sequence[Row]]:
+    def pages(self, table: StoreTable) -> Iterator[Sequence[StoredRow]]:
         """Yields all rows of a table; see `Snapshot.pages`. The file's pages are verified before the state rows."""
         if table == "state":
             check_pages(self._connection, self._path)
@@ -172,7 +172,7 @@ class _SqliteBackend:
         connection.execute("PRAGMA fullfsync=ON")  # on macOS, a plain sync leaves a commit in the drive's cache
         connection.execute("PRAGMA journal_mode=WAL")
         connection.execute("PRAGMA synchronous=FULL")
-        connection.execute(f"PRAGMA journal_size_limit={LOG_FILE_BYTES_KEPT}")
+        connection.execute(f"PRAGMA journal_size_limit={LOG_FILE_BYTES_RETAINED}")
         connection.execute("PRAGMA wal_checkpoint(TRUNCATE)")
         if self._options.size_bytes_max is not None:
             connection.execute(f"PRAGMA max_page_count={self._options.size_bytes_max // PAGE_SIZE_BYTES}")
@@ -256,10 +256,10 @@ class _SqliteBackend:
         tables = [table for table in TABLES if _has_table(self._connection, table)]
         return sum(self._connection.execute(query.format(table), checksums).fetchone()[0] for table in tables)
 
-    def rows_outside(self, table: Table, checksums: Checksums, after: Any) -> list[Row]:
+    def rows_outside(self, table: StoreTable, checksums: Checksums, after: Any) -> list[StoredRow]:
         if not _has_table(self._connection, table):
             return []
-        key, rows, size_bytes = _KEY_COLUMNS[table], list[Row](), 0
+        key, rows, size_bytes = _KEY_COLUMNS[table], list[StoredRow](), 0
         query = f"SELECT {key}, checksum, data FROM {table} WHERE {key} > ? AND checksum NOT BETWEEN ? AND ?"
         with contextlib.closing(self._connection.execute(f"{query} ORDER BY {key}", (after, *checksums))) as found:
             for row in found:
@@ -291,14 +291,14 @@ def _placeholders(rows: int) -> str:
     return ", ".join(["(?, ?, ?)"] * rows)
 
 
-def _upsert(table: Table, rows: int) -> str:
+def _upsert(table: StoreTable, rows: int) -> str:
     return (
         f"INSERT INTO {table} VALUES {_placeholders(rows)} ON CONFLICT ({_KEY_COLUMNS[table]})"
         " DO UPDATE SET checksum = excluded.checksum, data = excluded.data"
     )
 
 
-def _has_table(connection: sqlite3.Connection, table: Table) -> bool:
+def _has_table(connection: sqlite3.Connection, table: StoreTable) -> bool:
     """Returns False only if the optional `files` table is missing. Any other missing table fails its query."""
     query = "SELECT 1 FROM sqlite_master WHERE name = 'files'"
     return table != "files" or bool(connection.execute(query).fetchall())

@@ -14,7 +14,7 @@ from crdtmesh.replication.kernel import Kernel
 from crdtmesh.replication.offloaded_updates import OFFLOAD_OPERATIONS_MIN
 from crdtmesh.replication.state.entries.entry_sizes import is_measured, length_of
 from crdtmesh.replication.state.entries.large_pieces import DOCUMENT_TYPE
-from crdtmesh.replication.state.entries.offloaded_rows import OffloadedRow
+from crdtmesh.replication.state.entries.offloaded_packing import OffloadedPacking
 from crdtmesh.replication.state.entries.operation_sizes import size_of
 from crdtmesh.replication.update import Part, Update
 
@@ -55,20 +55,20 @@ class OffloadPolicy:
                 return True
         return False
 
-    def unmeasured(self, update: Update) -> list[OffloadedRow]:
+    def unmeasured(self, update: Update) -> list[OffloadedPacking]:
         """Returns tasks that measure an update's large entries in a worker thread, by encoding them.
 
         An entry is included if the update may take it past a size limit. Once it is encoded, checking the limit on the
         event loop is O(1).
         """
-        found: list[OffloadedRow] = []
+        found: list[OffloadedPacking] = []
         for key, operations in update.parts:
             shard = self._systems.find_for(key)
             entry = None if shard is None else shard.entries.find(key[1:])
             if shard is None or entry is None or entry.row or key.type_name == DOCUMENT_TYPE:
                 continue
             if self._kernel.options.is_large(entry.size_bytes) and is_measured(entry, size_of(operations)):
-                found.append(OffloadedRow(entry, shard.table))
+                found.append(OffloadedPacking(entry, shard.table))
                 found[-1].begin()
         return found
 

@@ -28,7 +28,7 @@ from crdtmesh.replication.options import OFFLOAD_BYTES_MIN
 from crdtmesh.replication.state.entries.entry import Entry, EntryView, Snapshot
 from crdtmesh.replication.state.entries.events import Event, KeyDelta
 from crdtmesh.replication.state.entries.large_pieces import DOCUMENT_TYPE
-from crdtmesh.replication.state.entries.rows import write_row
+from crdtmesh.replication.state.entries.packing import write_row
 from crdtmesh.replication.state.shards.shard import Change, Ready, Shard
 from crdtmesh.replication.update import Update
 
@@ -38,7 +38,8 @@ OFFLOAD_OPERATIONS_MIN: Final = 64
 _ROW_GROWTH_MAX: Final = 4
 """An entry's row is prepared only if the entry is at most this many times as large as the update.
 
-Otherwise each batch of an import would encode the whole entry. The next checkpoint encodes it once (`offloaded_rows`).
+Otherwise each batch of an import would encode the whole entry. The next checkpoint encodes it once
+(`offloaded_packing`).
 """
 
 

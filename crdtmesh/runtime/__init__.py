@@ -9,7 +9,7 @@ through these packages:
 - `effects` makes the further calls that the turn requested, and `topics` publishes its message.
 - `durable` runs stored and timed work: durable calls and messages, jobs, schedules, timers and projections.
 
-`liveness` says which other nodes have failed, and `standing` whether this node's copy is good enough. `records` has the
+`liveness` says which other nodes have failed, and `standing` whether this node's copy is good enough. `model` has the
 records in memory, and `state` the stored formats.
 
 Invariants: each call gets exactly one reply, unless its caller cancels it or disconnects. A successful reply is sent

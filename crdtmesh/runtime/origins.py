@@ -59,7 +59,7 @@ def origin_of(extra: CallExtra) -> Origin:
     metadata = extra.metadata
     if extra.hops:  # checked first, because a route inherits the marks of a job or a nested call
         return Origin.ROUTE
-    if extra.is_kept or CONSUMER_METADATA in metadata:  # a peer's message arrives without `is_kept`
+    if extra.is_durable or CONSUMER_METADATA in metadata:  # a peer's message arrives without `is_durable`
         return Origin.TASK
     if JOB_METADATA in metadata:
         return Origin.JOB

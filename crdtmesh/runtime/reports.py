@@ -15,7 +15,7 @@ from crdtmesh.runtime.messages import (
     CallerId,
     Offers,
 )
-from crdtmesh.runtime.records.phases import TurnPhase
+from crdtmesh.runtime.model.phases import TurnPhase
 from crdtmesh.runtime.registry.per_node_rules import deletion_refusal
 from crdtmesh.runtime.topics.consumers import with_consumers
 from crdtmesh.runtime.topics.message_blocks import Group

@@ -42,7 +42,7 @@ class Verdict:
     restarted: int
 
     @property
-    def is_kept(self) -> bool:
+    def has_passed(self) -> bool:
         """Whether the nodes converged and the final state agrees with all replies."""
         return self.converged and not self.lost
 

@@ -34,8 +34,8 @@ def merged(base: str, mine: str, theirs: str) -> str:
 
     An insertion is kept even inside a range that the other removes. At the same position, theirs comes first.
     """
-    kept, inserted = [*base, ""], [""] * (len(base) + 1)
+    pieces, inserted = [*base, ""], [""] * (len(base) + 1)
     for edit in [*edits_between(base, theirs), *edits_between(base, mine)]:
         inserted[edit.start] += edit.inserted
-        kept[edit.start : edit.start + edit.removed] = [""] * edit.removed
-    return "".join(map(str.__add__, inserted, kept))
+        pieces[edit.start : edit.start + edit.removed] = [""] * edit.removed
+    return "".join(map(str.__add__, inserted, pieces))

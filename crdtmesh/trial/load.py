@@ -25,7 +25,7 @@ PAUSE_S: Final = 0.02
 CALL_TIMEOUT_S: Final = 3.0
 
 # Open orders per node, above which the oldest order is removed.
-ORDERS_KEPT: Final = 50
+ORDERS_RETAINED: Final = 50
 
 
 class Load:
@@ -113,7 +113,7 @@ class Load:
         elif draw < 0.8:
             price = self._made
             ledger.priced(price, await self._invoke(name, PRICE, "change", price))
-        elif len(mine) > ORDERS_KEPT:
+        elif len(mine) > ORDERS_RETAINED:
             order = mine.pop(0)
             ledger.removed(order, await self._invoke(name, ORDERS, "remove", order))
         else:

@@ -67,7 +67,7 @@ from urllib.parse import quote
 
 from crdtmesh.sdk.actors.schemas.json_schema import Definitions
 from crdtmesh.sdk.client.cluster import ActorInfo, Explanation, Member, NodeStatus, OpenCall
-from crdtmesh.sdk.client.kept_calls import KeptCall
+from crdtmesh.sdk.client.durable_calls import KeptCall
 from crdtmesh.ui import views
 from crdtmesh.ui.inputs import KEY_HEADER
 from crdtmesh.version import __version__
@@ -212,7 +212,7 @@ def document(actors: Iterable[ActorInfo]) -> Schema:
     told = {"schemas": {"type": "object"}}
     actor = {"allOf": [definitions.of(ActorInfo), _optional(**told)]}
     rows = _list(_RATE), _list(definitions.of(OpenCall))
-    kept = definitions.of(KeptCall)
+    durable_call = definitions.of(KeptCall)
     paths = {
         "": _get("The nodes that can be queried", _object(nodes=_list(_TEXT), trial=_list(_TEXT))),
         "status": _get("A node's status", definitions.of(NodeStatus), "digests"),
@@ -224,7 +224,7 @@ def document(actors: Iterable[ActorInfo]) -> Schema:
         "kept-calls": _get(
             "Jobs, durable calls, schedules and dead letters",
             _optional(
-                calls=_list(kept),
+                calls=_list(durable_call),
                 count=_INTEGER,
                 may_change=_FLAG,
                 next_page_token=_TEXT,

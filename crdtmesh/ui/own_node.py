@@ -69,17 +69,17 @@ class OwnPage:
         require_success(response, context.trailers)
         return response
 
-    async def _open_follow(self, request: Any, failure: CallError | None) -> _Stream:
+    async def _open_follow(self, request: Any, failure: CallError | None) -> _StreamingCall:
         if failure is not None:  # there is no other node to turn to
             raise failure
-        return _Stream(self._methods.found["Streams.Follow"], request)
+        return _StreamingCall(self._methods.found["Streams.Follow"], request)
 
     def _watch(self, system: str, key: str | None = None, *, token: str = "") -> AsyncGenerator[WatchEvent]:
         """Watches a system or a key in this process, like `Client.watch`."""
         from crdtmesh.sdk.client.watch import watch_events, watch_request
 
-        async def open_call(request: Any, _: CallError | None) -> _Stream:
-            return _Stream(self._methods.found["State.Watch"], request)
+        async def open_call(request: Any, _: CallError | None) -> _StreamingCall:
+            return _StreamingCall(self._methods.found["State.Watch"], request)
 
         request = watch_request(system, key, prefix="", type_name="", interval_ms=None, token=token)
         return watch_events(open_call, request)
@@ -130,7 +130,7 @@ class _Context:
         return self._metadata
 
 
-class _Stream(_Context):
+class _StreamingCall(_Context):
     """A streaming call in flight. The service waits until its previous message has been read."""
 
     def __init__(self, serve: Callable[[Any, Any], Awaitable[Any]], request: object) -> None:

@@ -210,17 +210,17 @@ def wrap(content: bytes) -> bytes:
     return field(1, content)
 
 
-def field(number: int, content: bytes, *, is_kept: bool = False) -> bytes:
+def field(number: int, content: bytes, *, is_required: bool = False) -> bytes:
     """Serializes a length-delimited field. Empty content gives no bytes, because protobuf omits default values.
 
     Args:
         number: the field number, below 16.
         content: the encoded text, bytes or message.
-        is_kept: whether to write empty content too, as a oneof member or a repeated element requires.
+        is_required: whether to write empty content too, as a oneof member or a repeated element requires.
     """
     size = len(content)
     if size < 0x80:
-        return bytes((number << 3 | 2, size)) + content if size or is_kept else b""
+        return bytes((number << 3 | 2, size)) + content if size or is_required else b""
     header = bytearray((number << 3 | 2,))
     while size >= 0x80:
         header.append(size & 0x7F | 0x80)

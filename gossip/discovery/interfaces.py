@@ -33,7 +33,7 @@ class Interfaces:
     senders: dict[str, int]
     networks: tuple[Network, ...]
 
-    def kept_from(self, earlier: Interfaces) -> list[str]:
+    def remaining_from(self, earlier: Interfaces) -> list[str]:
         """Returns the sender addresses that are still on the same interface as in an earlier snapshot."""
         return [address for address, index in self.senders.items() if earlier.senders.get(address) == index]
 

@@ -113,7 +113,9 @@ class MemberStatuses:
         if known is not None and known[0].time >= intent.time:
             return False
         if len(self._waiting) >= INTENTS_WAITING_MAX:
-            self._waiting = {n: kept for n, kept in self._waiting.items() if now_ns - kept[1] < INTENT_LIFE_NS}
+            self._waiting = {
+                n: intent_at for n, intent_at in self._waiting.items() if now_ns - intent_at[1] < INTENT_LIFE_NS
+            }
             if len(self._waiting) >= INTENTS_WAITING_MAX:
                 return False
         self._waiting[intent.node] = (intent, now_ns)

@@ -9,7 +9,7 @@ from typing import Final
 
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import StateKind
-from crdtmesh.runtime.records.phases import Phase
+from crdtmesh.runtime.model.phases import Phase
 from crdtmesh.runtime.runtime import Runtime
 from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS, Scheduler
 from simulations.actors.clients import Nodes

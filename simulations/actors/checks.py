@@ -9,7 +9,7 @@ from typing import Final
 
 from crdtmesh.crdts.core.clock import DRIFT_MS_MAX
 from crdtmesh.replication.state.entries.operation_ids import OPERATION_ID_MS
-from crdtmesh.runtime.records.claims import READ_STALENESS_NS, REVALIDATE_NS
+from crdtmesh.runtime.model.claims import READ_STALENESS_NS, REVALIDATE_NS
 from simulations.actors.actors import CHIME, DIARY, GONG, POOL, SHELF
 from simulations.actors.clients import calls_by_actor
 from simulations.actors.history import ActorCall, ActorHistory, Conflict, FinalActor, TurnRun

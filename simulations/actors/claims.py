@@ -13,7 +13,7 @@ from crdtmesh.runtime.durable.schedules.cron_progress import NO_PROGRESS, actor_
 from crdtmesh.runtime.durable.schedules.cron_schedules import is_cron
 from crdtmesh.runtime.effects.workflow_runner import Done
 from crdtmesh.runtime.messages import STATE_CHANGED, CallFailure
-from crdtmesh.runtime.records.records import Turn
+from crdtmesh.runtime.model.objects import Turn
 from crdtmesh.runtime.runtime import Runtime
 
 

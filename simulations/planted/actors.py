@@ -7,9 +7,9 @@ from typing import Any
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.runtime.durable.schedules.timer_registry import TimerRegistry
 from crdtmesh.runtime.liveness.liveness import Liveness
+from crdtmesh.runtime.model.objects import Activation, Turn
+from crdtmesh.runtime.model.phases import LifecycleEvent, TurnPhase
 from crdtmesh.runtime.placement.placement import LOCAL, Placement
-from crdtmesh.runtime.records.phases import LifecycleEvent, TurnPhase
-from crdtmesh.runtime.records.records import Activation, Turn
 from crdtmesh.runtime.routing.lifecycle import Lifecycle
 from crdtmesh.runtime.routing.peers import PeerCalls
 from crdtmesh.runtime.state import opaque_state as opaque

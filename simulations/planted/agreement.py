@@ -18,7 +18,7 @@ from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.state.entries.entry import Entry
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.errors import ErrorCode, Outcome
-from crdtmesh.runtime.records.records import Activation, Turn
+from crdtmesh.runtime.model.objects import Activation, Turn
 from crdtmesh.runtime.state.state_lineage import Lineage
 from crdtmesh.runtime.turns.ballots import register_updates
 from crdtmesh.runtime.turns.ballots.in_doubt_writes import InDoubtWrites

@@ -14,8 +14,8 @@ from crdtmesh.crdts.counters.counter_pn import PNCounter
 from crdtmesh.crdts.sets.set_aw import ORSet
 from crdtmesh.node.actors.announcer import Announcer
 from crdtmesh.replication.push.compression import Incoming
-from crdtmesh.replication.state.shards.entry_table import EntryTable
 from crdtmesh.replication.state.shards.shard import Shard
+from crdtmesh.replication.state.shards.shard_entries import ShardEntries
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.placement import placement
@@ -164,11 +164,11 @@ def place_by_the_hash_of_the_process(patch: Patch) -> None:
 def let_the_order_of_a_set_reach_bytes(patch: Patch) -> None:
     """Violates: the order of a set of strings differs between processes; what is hashed or sent is sorted."""
 
-    def in_some_order(self: EntryTable, *selection: Any, **more: Any) -> Any:
+    def in_some_order(self: ShardEntries, *selection: Any, **more: Any) -> Any:
         return iter(set(original(self, *selection, **more)))
 
-    original = EntryTable.sorted_names
-    patch.setattr(EntryTable, "sorted_names", in_some_order)
+    original = ShardEntries.sorted_names
+    patch.setattr(ShardEntries, "sorted_names", in_some_order)
 
 
 def leave_the_log_out_of_backups(patch: Patch) -> None:

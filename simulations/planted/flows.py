@@ -9,7 +9,7 @@ from crdtmesh.runtime.effects.route_runner import RouteRunner
 from crdtmesh.runtime.effects.workflow_runner import WorkflowRunner
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import CallerId, CallFailure
-from crdtmesh.runtime.records.records import Peer, Turn
+from crdtmesh.runtime.model.objects import Peer, Turn
 from crdtmesh.runtime.routing.peer_requests import Done, PeerRequests, Received, Request, Response
 from crdtmesh.runtime.topics.channels import Channels
 from crdtmesh.runtime.topics.subscribers import Subscribers, Topic

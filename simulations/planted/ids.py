@@ -7,7 +7,7 @@ from typing import Any
 from crdtmesh.replication.state.journal.journal import JOURNAL_MARK, Journal
 from crdtmesh.replication.update import Update, UpdateResult
 from crdtmesh.runtime.kernel.kernel import Kernel
-from crdtmesh.runtime.records.records import Activation
+from crdtmesh.runtime.model.objects import Activation
 from crdtmesh.runtime.state.id_moves import IdMoves, Step
 from crdtmesh.runtime.state.state_lineage import Lineage
 from crdtmesh.runtime.turns.deduplication import replays

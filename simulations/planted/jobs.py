@@ -8,14 +8,15 @@ from crdtmesh.replication.replica import Replica
 from crdtmesh.runtime.durable.jobs import slots
 from crdtmesh.runtime.durable.jobs.agreement import JobAgreement
 from crdtmesh.runtime.durable.jobs.attempts import Attempts
+from crdtmesh.runtime.durable.jobs.cache import JobVersions
 from crdtmesh.runtime.durable.jobs.failover import Failover
 from crdtmesh.runtime.durable.jobs.jobs import Jobs
 from crdtmesh.runtime.durable.jobs.ready import ReadyJobs
 from crdtmesh.runtime.durable.jobs.records import Job, Kind
-from crdtmesh.runtime.durable.jobs.store import JobStore, Record
+from crdtmesh.runtime.durable.jobs.store import JobStore
 from crdtmesh.runtime.durable.jobs.submissions import Submissions
 from crdtmesh.runtime.kernel.crash_blame import CrashBlame
-from crdtmesh.runtime.records.records import Host
+from crdtmesh.runtime.model.objects import Host
 from crdtmesh.runtime.standing.lease_view import LeaseView
 from crdtmesh.sdk.host.job_turns import JobHandlers
 from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS
@@ -107,7 +108,7 @@ def overwrite_a_proposed_job_outcome(patch: Patch) -> None:
     """Violates: a compare-and-set adopts an outcome that it finds, because a majority may have confirmed it."""
     original = JobAgreement._next_version
 
-    def next_version(self: JobAgreement, record: Record) -> Job | None:
+    def next_version(self: JobAgreement, record: JobVersions) -> Job | None:
         if self.cancellation(record.job) is not None and not record.job.is_final:
             record = record._replace(job=record.job._replace(ending=None))
         return original(self, record)
@@ -137,7 +138,7 @@ def blame_every_job_for_a_crash(patch: Patch) -> None:
     """Violates: a host's crash is blamed on a job only if it was the only job there, or the only suspect."""
     original = Attempts._crashed
 
-    def crashed(self: Attempts, jobs: Sequence[tuple[Record, Job]]) -> None:
+    def crashed(self: Attempts, jobs: Sequence[tuple[JobVersions, Job]]) -> None:
         for record, job in jobs:
             original(self, [(record, job)])
 

@@ -15,7 +15,7 @@ from crdtmesh.runtime.durable.calls.stranded_outboxes import StrandedOutboxes
 from crdtmesh.runtime.durable.delivery.dispatcher import Dispatcher, _Run
 from crdtmesh.runtime.durable.schedules.cron_schedules import CronSchedules
 from crdtmesh.runtime.messages import STATE_CHANGED, CallFailure
-from crdtmesh.runtime.records.records import Activation, Turn
+from crdtmesh.runtime.model.objects import Activation, Turn
 from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.durable_calls import DurableCall, stored_call
 from crdtmesh.runtime.state.opaque_state import OpaqueState

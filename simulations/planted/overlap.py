@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from crdtmesh.runtime.records.records import CallSlots, Host
+from crdtmesh.runtime.model.objects import CallSlots, Host
 from crdtmesh.runtime.routing.targets import TargetSelector
 from crdtmesh.testing.cluster.world.scheduler import SECOND_NS
 from simulations.planted.patching import Patch

@@ -2,8 +2,8 @@
 
 from collections.abc import Sequence
 
-from crdtmesh.runtime.records.queue_times import Shedder
-from crdtmesh.runtime.records.records import Turn
+from crdtmesh.runtime.model.objects import Turn
+from crdtmesh.runtime.model.queue_times import Shedder
 from crdtmesh.runtime.turns.mailboxes.fair_order import FairOrder
 from crdtmesh.testing.cluster.world.scheduler import SECOND_NS
 from simulations.planted.patching import Patch

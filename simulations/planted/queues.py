@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from crdtmesh.runtime.durable.delivery.dispatcher import Dispatcher
 from crdtmesh.runtime.durable.jobs.pacing import Pacing
 from crdtmesh.runtime.kernel.pauses import Pauses
-from crdtmesh.runtime.records.records import Turn
+from crdtmesh.runtime.model.objects import Turn
 from crdtmesh.testing.cluster.world.scheduler import SECOND_NS
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted

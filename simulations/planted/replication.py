@@ -9,7 +9,7 @@ from typing import Any
 
 from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.engine.engine import Engine
-from crdtmesh.persistence.base import Record
+from crdtmesh.persistence.base import StoreWrite
 from crdtmesh.replication.agreement import registers
 from crdtmesh.replication.anti_entropy.repair import Repairer
 from crdtmesh.replication.anti_entropy.repair_session import RepairSession
@@ -287,7 +287,7 @@ def forget_to_log_what_may_wait(patch: Patch) -> None:
     """Violates: an update that does not wait for the disk is synced within the interval of its durability mode."""
     log_later = EventWriter._log_later
 
-    def forget(self: EventWriter, message: bytes, events: int, put: Callable[[Record], None]) -> None:
+    def forget(self: EventWriter, message: bytes, events: int, put: Callable[[StoreWrite], None]) -> None:
         if put == self._kernel.barrier.postpone:
             self._logged(message, events)
         else:

@@ -12,7 +12,7 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.edge.grpc_api.state import state as edge_state
 from crdtmesh.engine.replica_requests import ReplicaRequests
 from crdtmesh.replication import updates as updating
-from crdtmesh.replication.log.loader import RowLoader
+from crdtmesh.replication.log.loader import EntryLoader
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.quorum.catch_up.recovery import Recovery
 from crdtmesh.replication.quorum.coordinator.coordinator import Coordinator
@@ -236,14 +236,14 @@ def _without_gaps(context: Any) -> Any:
 def load_entries_without_their_context(patch: Patch) -> None:
     """Violates: a shard's snapshot includes its causal context, because otherwise removals would be forgotten."""
 
-    def finish(self: RowLoader) -> None:
+    def finish(self: EntryLoader) -> None:
         shards = [shard for shard, _, _ in self._contexts]
         original(self)
         for shard in shards:
             shard.known = type(shard.known)(shard.table)
 
-    original = RowLoader.finish
-    patch.setattr(RowLoader, "finish", finish)
+    original = EntryLoader.finish
+    patch.setattr(EntryLoader, "finish", finish)
 
 
 # --- focus functions

@@ -7,7 +7,7 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.node.rights import counter_rights, own_rights, stranded_rights
 from crdtmesh.node.rights.run_owners import Disk, RunOwners
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.runtime.records.records import Turn
+from crdtmesh.runtime.model.objects import Turn
 from crdtmesh.runtime.rights.exchange import RightsExchange, RightsRequest
 from crdtmesh.runtime.rights.fetcher import RightsFetcher
 from crdtmesh.runtime.turns.writes import rights_waits

@@ -6,9 +6,9 @@ from dataclasses import replace
 from crdtmesh.edge.deletion import Removal
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.model.objects import Turn
+from crdtmesh.runtime.model.phases import LifecycleEvent, Phase
 from crdtmesh.runtime.node_commands import Commands
-from crdtmesh.runtime.records.phases import LifecycleEvent, Phase
-from crdtmesh.runtime.records.records import Turn
 from crdtmesh.runtime.routing.lifecycle import Lifecycle
 from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS
 from simulations.planted.patching import Patch

@@ -17,7 +17,7 @@ from crdtmesh.runtime.kernel.kernel import Kernel
 from crdtmesh.runtime.liveness.liveness import Liveness
 from crdtmesh.runtime.liveness.witnesses import Witnesses
 from crdtmesh.runtime.messages import CallFailure, TaskGuard
-from crdtmesh.runtime.records.records import Activation
+from crdtmesh.runtime.model.objects import Activation
 from crdtmesh.runtime.standing.lease_view import LeaseView
 from crdtmesh.runtime.standing.rules import Absence
 from crdtmesh.runtime.turns.deduplication.pending_routes import PendingRoutes

@@ -239,7 +239,7 @@ class QueueWork(Workload):
         self._cluster.trace.note("queue.submit", endpoint.node.name, name, number)
         type_url, payload = payloads.encode(number)
         if name == MESSAGE:
-            message = Broadcast(TOPIC, "", type_url, payload, is_kept=True)
+            message = Broadcast(TOPIC, "", type_url, payload, is_durable=True)
             reply = await endpoint.calls.request(engine.runtime.publishing.send, SYSTEM, message, "", "")
         else:
             metadata = dict.fromkeys((JOB_METADATA, JOB_NEW_METADATA), f"mail-{number}") if name == JOB else {}

@@ -90,8 +90,8 @@ def join_keeps_the_state(facts: Facts) -> Iterator[str]:
         return
     acknowledged = {each.result for each in facts.attempts if each.outcome == "ok" and each.ended_s < join.at_s - 0.5}
     for run in facts.returned:
-        is_kept = run.name in facts.history.states.get(facts.actor.name, ())
-        if run.name in acknowledged and not (is_kept or facts.may_have_ended_since(run)):
+        is_durable = run.name in facts.history.states.get(facts.actor.name, ())
+        if run.name in acknowledged and not (is_durable or facts.may_have_ended_since(run)):
             yield f"succeeded before the join, but the state of {facts.actor.name} lacks its write"
 
 

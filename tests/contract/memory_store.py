@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 
-from crdtmesh.persistence.base import Completion, Loaded, Record, StoreMeta
+from crdtmesh.persistence.base import Completion, Loaded, StoreMeta, StoreWrite
 from crdtmesh.persistence.errors import StoreInUse
 from crdtmesh.persistence.meta_checks import check_meta
 from crdtmesh.testing.cluster.world.store_image import StoreImage
@@ -44,7 +44,7 @@ class MemoryStore:
         """State rows by key, then the log; see `Store.load`."""
         return self._disk.image.load()
 
-    def write(self, seq: int, records: Sequence[Record]) -> None:
+    def write(self, seq: int, records: Sequence[StoreWrite]) -> None:
         """Applies the group at once and completes it."""
         if self._failure is None:
             self._disk.image.apply(records)

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from crdtmesh.persistence.base import LogRecord, Record, StateRecord, Store, TrimLog
+from crdtmesh.persistence.base import LogRecord, StateRecord, Store, StoreWrite, TrimLog
 from crdtmesh.persistence.errors import StoreForeign, StoreInUse
 from crdtmesh.persistence.sqlite import SqliteOptions, SqliteStore
 from crdtmesh.testing.cluster.world.scheduler import SECOND_NS, Scheduler
@@ -75,7 +75,7 @@ def bench(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Bench]:
     bench.close()
 
 
-def reloaded(bench: Bench, *groups: list[Record]) -> list[Record]:
+def reloaded(bench: Bench, *groups: list[StoreWrite]) -> list[StoreWrite]:
     """Writes these commit groups, reopens the store, and returns what it loads."""
     store = bench.store()
     store.open()
@@ -113,12 +113,12 @@ def test_state_rows_come_first_and_in_order_of_key(bench: Bench) -> None:
 
 
 def test_last_row_of_a_key_wins(bench: Bench) -> None:
-    group: list[Record] = [StateRecord(b"k", b"1"), StateRecord(b"k", b"2")]
+    group: list[StoreWrite] = [StateRecord(b"k", b"1"), StateRecord(b"k", b"2")]
     assert [StateRecord(b"k", b"3")] == reloaded(bench, group, [StateRecord(b"k", b"3")])
 
 
 def test_deleted_row_is_gone_and_may_return(bench: Bench) -> None:
-    group: list[Record] = [
+    group: list[StoreWrite] = [
         StateRecord(b"a", b"1"),
         StateRecord(b"a", None),
         StateRecord(b"b", b"1"),
@@ -129,7 +129,7 @@ def test_deleted_row_is_gone_and_may_return(bench: Bench) -> None:
 
 
 def test_trim_removes_the_oldest_rows_and_never_its_own_group(bench: Bench) -> None:
-    first: list[Record] = [LogRecord(b"1"), LogRecord(b"2"), LogRecord(b"3")]
+    first: list[StoreWrite] = [LogRecord(b"1"), LogRecord(b"2"), LogRecord(b"3")]
     assert [LogRecord(b"3"), LogRecord(b"4")] == reloaded(bench, first, [LogRecord(b"4"), TrimLog(2)])
 
 

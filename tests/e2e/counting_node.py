@@ -5,7 +5,7 @@ import os
 import runpy
 from pathlib import Path
 
-from crdtmesh.replication.state.shards.entry_table import EntryTable
+from crdtmesh.replication.state.shards.shard_entries import ShardEntries
 from crdtmesh.replication.state.shards.sorted_keys import SortedKeys
 
 COUNTER_VARIABLE = "VISITS_PATH"
@@ -36,9 +36,9 @@ def count_visits(counter):
         table._by_type.setdefault(type_name, Keys())
         original_take(table, name, number)
 
-    original_take = EntryTable._take
+    original_take = ShardEntries._take
     between = counting(SortedKeys.between)
-    EntryTable._take = take
+    ShardEntries._take = take
     SortedKeys.starting_at = counting(SortedKeys.starting_at)
     SortedKeys.between = lambda *arguments: list(between(*arguments))
 

@@ -246,7 +246,7 @@ def _admission_seeds() -> list[bytes]:
     run = bytes(16)
     messages = (
         admission.Checksums((("page", bytes(8)),)),
-        admission.Records((Seal(run, 2),), (FoldRecord(run, "a", 1, 2, 3),)),
+        admission.LedgerPages((Seal(run, 2),), (FoldRecord(run, "a", 1, 2, 3),)),
         admission.Verdict(has_conflict=True, is_cause=False, has_mesh=True),
         admission.Query((run,)),
         admission.Progress((("shop", 1, run, 5),), may_be_behind=True),

@@ -7,7 +7,7 @@ from typing import NamedTuple
 import pytest
 
 from crdtmesh.cli.actors import rebuild
-from crdtmesh.edge.grpc_api.durable import kept_calls
+from crdtmesh.edge.grpc_api.durable import durable_calls
 from crdtmesh.sdk import ActorRef, CallError, PeerLost, follows, timer
 from crdtmesh.ui import work
 from tests.kinds.actors import (
@@ -162,7 +162,7 @@ class Stuck(Called):
 @pytest.mark.slow
 @pytest.mark.parametrize("suffix", ["", "-renamed"])
 def test_rebuild_finds_the_failing_event_of_each_kind_among_other_work(suffix, monkeypatch):
-    monkeypatch.setattr(kept_calls, "ROWS_MAX", 2)
+    monkeypatch.setattr(durable_calls, "ROWS_MAX", 2)
     kinds = [kind for kind in KINDS if works(Feature.PROJECTION, kind)]
 
     async def scenario(cluster):

@@ -15,7 +15,7 @@ from crdtmesh.crdts import BOUNDED_COUNTER, G_COUNTER, PN_COUNTER, Operation, Re
 from crdtmesh.crdts.core.base import Predecessors
 from crdtmesh.crdts.counters import bounded_folding, counter_bounded
 from crdtmesh.crdts.counters.bounded_folding import fold_rows
-from crdtmesh.crdts.counters.bounded_rows import RECEIVERS_MAX, Claims, Sums, balances, claim_on
+from crdtmesh.crdts.counters.bounded_rights import RECEIVERS_MAX, Claims, Sums, balances, claim_on
 from crdtmesh.crdts.errors import InsufficientRights
 
 

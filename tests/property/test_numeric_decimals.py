@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from crdtmesh.common.entry_keys import entry_key
 from crdtmesh.sdk.sql.declared_actors import DeclaredActor
-from crdtmesh.sdk.sql.live_tables import LiveTables, Row
+from crdtmesh.sdk.sql.live_tables import EntryLocation, LiveTables
 from crdtmesh.sdk.stored_states.state_reader import StateReader
 
 
@@ -74,7 +74,7 @@ def expected_rows(bills, query):
 
 def rows_and_warnings(bills, query, **options):
     states = {
-        Row((entry_key(str(name), "bill"), "LWWRegister")): {
+        EntryLocation((entry_key(str(name), "bill"), "LWWRegister")): {
             "total": total,
             "discount": discount,
             "lines": [{"price": price}],

@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from crdtmesh.common.entry_keys import entry_key
 from crdtmesh.sdk.sql import queries
 from crdtmesh.sdk.sql.comparisons import without_annotations
-from crdtmesh.sdk.sql.tables import Tables
+from crdtmesh.sdk.sql.sql_tables import SqlTables
 from crdtmesh.sdk.stored_states.state_reader import StateReader
 
 
@@ -49,7 +49,7 @@ def in_utc(cell):
 @pytest.fixture(scope="module")
 def tables():
     with contextlib.closing(sqlite3.connect(":memory:", isolation_level=None)) as database:
-        tables = Tables(database)
+        tables = SqlTables(database)
         tables.declare("sale", (), StateReader(Sale, "Sale").format, [])
         for sale in sales(lambda hour: in_zone(hour).isoformat()):
             tables.put((entry_key(str(sale["size"]), "sale"), "LWWRegister"), sale)

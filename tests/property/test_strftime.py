@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from crdtmesh.common.entry_keys import entry_key
 from crdtmesh.sdk.sql import queries
 from crdtmesh.sdk.sql.comparisons import without_annotations
-from crdtmesh.sdk.sql.tables import Tables
+from crdtmesh.sdk.sql.sql_tables import SqlTables
 from crdtmesh.sdk.stored_states.state_reader import StateReader
 
 
@@ -53,7 +53,7 @@ def filled(template, *parts):
 @pytest.fixture(scope="module", params=["typed", "untyped"])
 def tables(request):
     with contextlib.closing(sqlite3.connect(":memory:", isolation_level=None)) as database:
-        tables = Tables(database)
+        tables = SqlTables(database)
         if request.param == "typed":
             tables.declare("sale", (), StateReader(Sale, "Sale").format, [])
         for number, sale in enumerate(SALES):

@@ -34,7 +34,7 @@ from crdtmesh.sdk import (
     listens,
     timer,
 )
-from crdtmesh.sdk.client.kept_calls import KeptCall
+from crdtmesh.sdk.client.durable_calls import KeptCall
 from crdtmesh.sdk.errors import LockLost, LockTaken, UnknownJob
 from crdtmesh.sdk.host.host import Host
 from crdtmesh.wire.payloads import PayloadError

@@ -10,7 +10,7 @@ from typing import get_args
 
 import pytest
 
-from crdtmesh.node.warnings.table import Condition
+from crdtmesh.node.warnings.catalog import Condition
 from crdtmesh.observability.meanings import meanings
 from crdtmesh.replication.outputs import AlarmKind
 from crdtmesh.runtime.hazards import Hazard

@@ -11,7 +11,7 @@ import click
 
 from crdtmesh.cli.actors import check, migrate, rebuild
 from crdtmesh.cli.support.client import client_command, split_name
-from crdtmesh.cli.support.tables import echo, echo_table
+from crdtmesh.cli.support.padded_columns import echo, echo_table
 from crdtmesh.common.terminal_text import json_text, visible
 from crdtmesh.sdk.entries.json_values import payload_json
 

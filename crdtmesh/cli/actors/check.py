@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING
 import click
 
 from crdtmesh.cli.support.client import client_command
+from crdtmesh.cli.support.padded_columns import echo
 from crdtmesh.cli.support.progress import Progress
-from crdtmesh.cli.support.tables import echo
 from crdtmesh.sdk.errors import DefinitionError
 
 if TYPE_CHECKING:

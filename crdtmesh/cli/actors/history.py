@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from crdtmesh.cli.support.client import client_command, split_name
-from crdtmesh.cli.support.tables import echo
+from crdtmesh.cli.support.padded_columns import echo
 from crdtmesh.cli.support.values import message_fields
 from crdtmesh.common.terminal_text import json_text, visible
 from crdtmesh.sdk.entries.json_values import payload_json

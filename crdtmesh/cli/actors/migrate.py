@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Final
 import click
 
 from crdtmesh.cli.support.client import client_command, fail, split_prefix
+from crdtmesh.cli.support.padded_columns import echo
 from crdtmesh.cli.support.progress import Progress
-from crdtmesh.cli.support.tables import echo
 from crdtmesh.common.dropped_fields import field_steps
 from crdtmesh.common.terminal_text import visible
 from crdtmesh.errors import ConfigError

@@ -58,9 +58,9 @@ def command(output: str, seconds: float, seed: int | None, keep: bool) -> None:
         click.echo("stopped", err=True)
         raise SystemExit(130) from None
     else:
-        keep = keep or not verdict.is_kept
+        keep = keep or not verdict.has_passed
         _report(verdict, output, seed)
-        raise SystemExit(0 if verdict.is_kept else 1)
+        raise SystemExit(0 if verdict.has_passed else 1)
     finally:
         if keep:
             click.echo(f"data and logs are in {folder}", err=True)
@@ -103,5 +103,5 @@ def _report(verdict: Verdict, output: str, seed: int) -> None:
         click.echo(f"all {verdict.nodes} nodes held equal bytes {verdict.convergence_s:.2f} s after the last call")
     else:
         click.echo(f"the nodes still differed {verdict.convergence_s:.0f} s after the last call")
-    kept = "every acknowledged update is on every node" if verdict.is_kept else "a promise was broken"
-    click.echo(f"{verdict.restarted} node killed and restarted; {kept}")
+    conclusion = "every acknowledged update is on every node" if verdict.has_passed else "a promise was broken"
+    click.echo(f"{verdict.restarted} node killed and restarted; {conclusion}")

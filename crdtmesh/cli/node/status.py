@@ -11,7 +11,7 @@ import click
 
 from crdtmesh.cli.support.absent_members import absence
 from crdtmesh.cli.support.client import client_command
-from crdtmesh.cli.support.tables import echo, echo_table
+from crdtmesh.cli.support.padded_columns import echo, echo_table
 from crdtmesh.common.terminal_text import counted
 
 if TYPE_CHECKING:

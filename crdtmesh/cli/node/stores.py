@@ -11,7 +11,7 @@ import click
 
 from crdtmesh.cli.support.client import DefaultGroup
 from crdtmesh.cli.support.options import directory_options, format_option, load_config
-from crdtmesh.cli.support.tables import echo, echo_table
+from crdtmesh.cli.support.padded_columns import echo, echo_table
 from crdtmesh.config.settings import how_to_set
 from crdtmesh.errors import ConfigError
 

@@ -12,7 +12,7 @@ import click
 from crdtmesh.cli.security import revoke
 from crdtmesh.cli.support.absent_members import local_time
 from crdtmesh.cli.support.client import DefaultGroup, client_command
-from crdtmesh.cli.support.tables import echo, echo_table
+from crdtmesh.cli.support.padded_columns import echo, echo_table
 
 if TYPE_CHECKING:
     from crdtmesh.sdk.client.client import Client
@@ -83,7 +83,7 @@ async def remove(client: Client, *, output: str, name: str, force: bool) -> None
 
 
 async def _warn_if_incomplete(client: Client, name: str) -> None:
-    from crdtmesh.node.warnings.table import Condition
+    from crdtmesh.node.warnings.catalog import Condition
     from crdtmesh.sdk.errors import CallError
 
     warning = Condition.COPY_INCOMPLETE.says(name=name)

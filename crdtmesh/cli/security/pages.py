@@ -13,8 +13,8 @@ from crdtmesh.cli.security.token_reach import uninformed_among
 from crdtmesh.cli.support.browser import open_page
 from crdtmesh.cli.support.client import client_command, fail, split_name
 from crdtmesh.cli.support.options import format_option
+from crdtmesh.cli.support.padded_columns import echo, echo_table
 from crdtmesh.cli.support.page_script import script_files
-from crdtmesh.cli.support.tables import echo, echo_table
 from crdtmesh.common.networks import is_loopback_url
 from crdtmesh.errors import ConfigError
 lazy from crdtmesh.sdk.client.client import Client

@@ -10,7 +10,7 @@ import click
 
 from crdtmesh.cli.support.absent_members import local_time
 from crdtmesh.cli.support.client import client_command, parent_option, split_name, type_option
-from crdtmesh.cli.support.tables import echo, echo_table
+from crdtmesh.cli.support.padded_columns import echo, echo_table
 from crdtmesh.cli.support.values import message_fields
 from crdtmesh.common.entry_keys import split_entry_key
 from crdtmesh.common.terminal_text import entry_text, json_text

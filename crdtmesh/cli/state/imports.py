@@ -11,7 +11,7 @@ import click
 
 from crdtmesh.cli.support.client import client_command, fail
 from crdtmesh.cli.support.options import load_config
-from crdtmesh.cli.support.tables import echo
+from crdtmesh.cli.support.padded_columns import echo
 from crdtmesh.common.database_urls import DatabaseUrl
 from crdtmesh.common.terminal_text import visible
 from crdtmesh.errors import ConfigError

@@ -26,7 +26,7 @@ from typing import TYPE_CHECKING, Any, Final
 import click
 
 from crdtmesh.cli.support.client import client_command, split_name, ttl_s
-from crdtmesh.cli.support.tables import echo
+from crdtmesh.cli.support.padded_columns import echo
 from crdtmesh.cli.support.wrappers import WrapperCommand
 from crdtmesh.common.operating_system import handling_signals, termination_signals
 from crdtmesh.common.terminal_text import visible

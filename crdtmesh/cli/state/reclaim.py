@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Final
 import click
 
 from crdtmesh.cli.support.client import client_command
+from crdtmesh.cli.support.padded_columns import echo, echo_table
 from crdtmesh.cli.support.progress import Progress
-from crdtmesh.cli.support.tables import echo, echo_table
 from crdtmesh.common.terminal_text import entry_text
 
 if TYPE_CHECKING:

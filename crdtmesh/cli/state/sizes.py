@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from crdtmesh.cli.support.client import client_command
-from crdtmesh.cli.support.tables import echo, echo_table
+from crdtmesh.cli.support.padded_columns import echo, echo_table
 from crdtmesh.common.entry_keys import MESH_SYSTEM
 lazy from crdtmesh.sdk.entries.sizes import streams_of, tables_of
 lazy from crdtmesh.sdk.errors import InvalidRequest

@@ -29,7 +29,7 @@ from crdtmesh.cli.support.client import (
     ttl_s,
     type_option,
 )
-from crdtmesh.cli.support.tables import echo, echo_table
+from crdtmesh.cli.support.padded_columns import echo, echo_table
 from crdtmesh.cli.support.values import message_fields, readable, readable_with, type_of, typed
 from crdtmesh.common.entry_keys import entry_key, split_entry_key
 from crdtmesh.common.terminal_text import visible

@@ -11,7 +11,7 @@ import click
 
 from crdtmesh.cli.support.absent_members import local_time
 from crdtmesh.cli.support.client import client_command, fail
-from crdtmesh.cli.support.tables import echo
+from crdtmesh.cli.support.padded_columns import echo
 
 if TYPE_CHECKING:
     from crdtmesh.sdk.client.client import Client

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import click
 
 from crdtmesh.cli.support.client import client_command, fail, split_name
-from crdtmesh.cli.support.tables import echo, echo_table
+from crdtmesh.cli.support.padded_columns import echo, echo_table
 from crdtmesh.errors import ConfigError
 
 if TYPE_CHECKING:

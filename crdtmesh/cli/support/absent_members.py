@@ -6,7 +6,7 @@ import contextlib
 import datetime as dt
 from typing import TYPE_CHECKING
 
-from crdtmesh.cli.support.tables import echo
+from crdtmesh.cli.support.padded_columns import echo
 
 if TYPE_CHECKING:
     from crdtmesh.sdk.client.client import Client

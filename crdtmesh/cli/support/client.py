@@ -16,7 +16,7 @@ import click
 
 from crdtmesh.cli.quick_start import IMPORTS
 from crdtmesh.cli.support.options import format_option, load_config
-from crdtmesh.cli.support.tables import echo
+from crdtmesh.cli.support.padded_columns import echo
 from crdtmesh.common.durations import duration_ms
 from crdtmesh.common.terminal_text import visible
 from crdtmesh.common.text_files import MARK, UnreadableText, decode

@@ -20,7 +20,7 @@ the first of their rows, because there may be no start at which all of them are 
 from collections.abc import Collection, Iterator
 from typing import Final
 
-from crdtmesh.crdts.counters.bounded_rows import RECEIVERS_MAX, SUM_MAX, Claims, Sums, balances, claim_on
+from crdtmesh.crdts.counters.bounded_rights import RECEIVERS_MAX, SUM_MAX, Claims, Sums, balances, claim_on
 
 _ANCHOR_RANK: Final = SUM_MAX
 _ALIAS_RANK: Final = SUM_MAX - 1

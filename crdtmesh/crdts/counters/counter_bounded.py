@@ -50,7 +50,7 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.stores import read_dot_fun
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.counters.bounded_folding import fold_rows, has_aliases
-from crdtmesh.crdts.counters.bounded_rows import (
+from crdtmesh.crdts.counters.bounded_rights import (
     RECEIVERS_MAX,
     SUM_MAX,
     Claims,

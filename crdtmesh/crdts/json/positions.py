@@ -51,7 +51,7 @@ Two replicas have the same tag with a probability of 2**-32. Their runs then int
 elements break ties.
 """
 
-_TAGS_KEPT: Final = 256
+_TAGS_CACHED: Final = 256
 
 _LEFT: Final = b"\x00"
 _END: Final = b"\x01"
@@ -76,7 +76,7 @@ class Bias(enum.Enum):
     RIGHT = "right"
 
 
-@lru_cache(_TAGS_KEPT)
+@lru_cache(_TAGS_CACHED)
 def tag_of(replica_id: bytes) -> bytes:
     """Returns the tag of a replica's runs. It hashes the whole id, because user-chosen ids may share a prefix."""
     return hashlib.blake2b(replica_id, digest_size=TAG_BYTES, person=b"crdtmesh list").digest()

@@ -109,11 +109,11 @@ def _groups(ranges: list[_Range], own: Mapping[Dot, bytes]) -> list[list[_Range]
     group_bytes = 0
     for each in ranges:
         stored_bytes = len(own[each.dot])
-        is_kept = stored_bytes >= FULL_BYTES and 2 * each.needed_bytes > stored_bytes
-        if is_kept or group_bytes + each.needed_bytes > MERGED_BYTES_MAX:
+        stays = stored_bytes >= FULL_BYTES and 2 * each.needed_bytes > stored_bytes
+        if stays or group_bytes + each.needed_bytes > MERGED_BYTES_MAX:
             groups.append([])
             group_bytes = 0
-        if not is_kept:
+        if not stays:
             groups[-1].append(each)
             group_bytes += each.needed_bytes
     return [group for group in groups if any(len(own[each.dot]) >= FULL_BYTES for each in group)]

@@ -108,12 +108,12 @@ def condensed(update: Update, deleted: Mapping[int, Sequence[Span]]) -> Update:
     runs = {}
     for client, blocks in update.runs.items():
         spans = union((*update.deleted.get(client, ()), *deleted.get(client, ())))
-        kept = [
+        needed_updates = [
             _emptied(part) if is_deleted and part.kind != GC else part
             for block in blocks
             for part, is_deleted in _parts(client, block, spans)
         ]
-        runs[client] = joined_blocks(client, kept)
+        runs[client] = joined_blocks(client, needed_updates)
     return Update(runs, update.deleted)
 
 

@@ -106,9 +106,9 @@ class Waiting:
             for start, end in deleted.get(client, ()):
                 put(spans, start, end)
             clock = self._clocks.get(client, 0)
-            kept = [(max(start, clock), end) for start, end in spans if end > clock]
-            if kept:
-                self._deleted[client] = kept
+            remaining = [(max(start, clock), end) for start, end in spans if end > clock]
+            if remaining:
+                self._deleted[client] = remaining
             gone = self._gone.get(client, [])
             news = [part for start, end in spans if start < clock for part in outside(gone, start, min(end, clock))]
             if news:

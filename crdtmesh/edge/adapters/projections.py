@@ -45,12 +45,12 @@ def projected(definition: ActorDefinition, settings: ActorSettings) -> ActorDefi
     level = definition.write_level
     is_agreed = not definition.is_available and (level is None or level.kind in (LevelKind.MAJORITY, LevelKind.ALL))
     if projection.sourceable and definition.state is StateKind.OPAQUE and is_agreed and not definition.history_ms:
-        kept_ms = _kept_ms(projection.events_retention_strategy)
-        return replace(definition, history_ms=kept_ms, records_states=True)
+        retention_ms = _retention_ms(projection.events_retention_strategy)
+        return replace(definition, history_ms=retention_ms, records_states=True)
     return definition
 
 
-def _kept_ms(strategy: EventsRetentionStrategy) -> int:
+def _retention_ms(strategy: EventsRetentionStrategy) -> int:
     if strategy.WhichOneof("strategy") == "infinite" and strategy.infinite:
         return _FOREVER_MS
     return strategy.duration_ms if strategy.duration_ms > 0 else DAY_MS

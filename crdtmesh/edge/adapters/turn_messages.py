@@ -35,7 +35,7 @@ STATE_MUTATIONS: Final = "type.googleapis.com/crdtmesh.v1.Mutations"
 # The size of the cache of serialized ids. A name has at most 256 bytes, so the cache takes at most 4 MB.
 ADDRESSES_REMEMBERED_MAX: Final = 4_096
 
-_NOOP: Final = field(5, b"", is_kept=True)
+_NOOP: Final = field(5, b"", is_required=True)
 
 
 class BadAnswer(Exception):
@@ -158,7 +158,8 @@ def _state_bytes(state: StateUpdate) -> bytes:
 def _entries(number: int, entries: Mapping[str, str]) -> bytes:
     """Returns a serialized `map<string, string>` field."""
     return b"".join(
-        field(number, field(1, key.encode()) + field(2, value.encode()), is_kept=True) for key, value in entries.items()
+        field(number, field(1, key.encode()) + field(2, value.encode()), is_required=True)
+        for key, value in entries.items()
     )
 
 

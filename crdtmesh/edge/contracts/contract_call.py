@@ -26,7 +26,7 @@ HEADERS_SIZE_BYTES_MAX: Final = 12 * 1024
 """The limit for a call's headers as JSON, the format in which nodes forward them. Based on gRPC's default limit."""
 
 # A client sends the same headers with each call, so their JSON is cached. The cache takes at most 6 MiB.
-_HEADERS_KEPT_MAX: Final = 256
+_HEADERS_CACHED_MAX: Final = 256
 
 CALL_STATUS: Final[Mapping[ErrorCode, grpc.StatusCode]] = {
     **STATUS,
@@ -190,7 +190,7 @@ def bytes_of(value: str) -> bytes:
         return b""
 
 
-@functools.lru_cache(_HEADERS_KEPT_MAX)
+@functools.lru_cache(_HEADERS_CACHED_MAX)
 def _written(headers: tuple[tuple[str, str | bytes], ...]) -> str:
     fields: dict[str, str] = {}
     for given, value in headers:

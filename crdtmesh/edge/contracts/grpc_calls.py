@@ -13,7 +13,7 @@ from google.protobuf.message import Message
 from google.protobuf.message_factory import GetMessageClass
 
 from crdtmesh.edge.contracts.contract_call import CALL_STATUS, Answer, ContractCall, HeadersTooLarge, bytes_of
-from crdtmesh.edge.contracts.streams import each_of
+from crdtmesh.edge.contracts.streaming_methods import each_of
 from crdtmesh.edge.grpc_api.calls.context import CallerContext, timeout_ms_of
 from crdtmesh.edge.grpc_api.calls.errors import abort, shorten_status, trailers
 from crdtmesh.runtime.errors import ErrorCode, Outcome

@@ -76,19 +76,19 @@ class Registrations:
         systems = self._by_authority.setdefault(authority, {})
         system = request.actor_system.name
         known = systems.pop(system, None)
-        kept = protocol_pb2.RegistrationRequest()
+        stored = protocol_pb2.RegistrationRequest()
         if known is not None and (authority, system) not in self._restored:
-            kept.CopyFrom(known)
+            stored.CopyFrom(known)
         self._restored.discard((authority, system))
-        kept.actor_system.name = system
+        stored.actor_system.name = system
         for name, actor in request.actor_system.registry.actors.items():
-            kept.actor_system.registry.actors[name].CopyFrom(actor)
-        systems[system] = kept
+            stored.actor_system.registry.actors[name].CopyFrom(actor)
+        systems[system] = stored
         while len(systems) > SYSTEMS_MAX:
             del systems[next(iter(systems))]
         was_remote = authority in self.remote
         (self.remote.add if is_remote else self.remote.discard)(authority)
-        if known != kept or was_remote is not is_remote:
+        if known != stored or was_remote is not is_remote:
             self._write()
 
     def _write(self) -> None:

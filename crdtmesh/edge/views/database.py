@@ -16,7 +16,7 @@ from crdtmesh.edge.views.schema import (
     CONVERSION_ERRORS,
     LIMIT_PARAMETER,
     OFFSET_PARAMETER,
-    Table,
+    ProjectionTable,
     TableSpec,
     ViewSpec,
     parse_message,
@@ -58,7 +58,7 @@ class Database:
         self._connection = connection = sqlite3.connect(":memory:", isolation_level=None, cached_statements=1_024)
         connection.execute("PRAGMA temp_store = MEMORY")  # the node's store may be encrypted, so no row goes to a file
         connection.setlimit(sqlite3.SQLITE_LIMIT_LENGTH, _VALUE_BYTES_MAX)
-        self._tables = {spec.actor: Table(connection, self._pool, spec) for spec in tables}
+        self._tables = {spec.actor: ProjectionTable(connection, self._pool, spec) for spec in tables}
         self._views = {(view.actor, view.action): view for view in views}
         self._mappings: dict[str, list[tuple[int, Any, str, type | None]]] = {}
         self._deadline_s: float | None = None
@@ -80,7 +80,7 @@ class Database:
         self._connection.execute(f"PRAGMA hard_heap_limit = {3 * size_bytes + extra_bytes}")
 
     def change(self, actor: str, rows: Sequence[Sequence[Any]], *, is_cleared: bool) -> None:
-        """Applies changes to a table. Each is a `history.rows.Row`, or only the id of a row that is gone."""
+        """Applies changes to a table. Each is a `view_rows.ViewRow`, or only the id of a row that is gone."""
         table = self._tables[actor]
         self._connection.execute("BEGIN")
         if is_cleared:

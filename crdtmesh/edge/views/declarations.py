@@ -13,7 +13,14 @@ from google.protobuf.descriptor_pool import DescriptorPool
 from crdtmesh.common.sqlite_names import QUOTES_HINT
 from crdtmesh.common.sqlite_values import TOKEN, only_reads, quoted
 from crdtmesh.edge.views import dialect, json_times
-from crdtmesh.edge.views.schema import LIMIT_PARAMETER, OFFSET_PARAMETER, Table, TableSpec, ViewSpec, snake_case
+from crdtmesh.edge.views.schema import (
+    LIMIT_PARAMETER,
+    OFFSET_PARAMETER,
+    ProjectionTable,
+    TableSpec,
+    ViewSpec,
+    snake_case,
+)
 from crdtmesh.errors import ConfigError
 from crdtmesh.runtime.definition import Kind
 
@@ -54,7 +61,7 @@ def declarations_of(pool: DescriptorPool, services: Sequence[ServiceDescriptor],
         for service, state_type in projections:
             try:
                 tables.append(spec := _table(pool, service, state_type, option))
-                Table(database, pool, spec)
+                ProjectionTable(database, pool, spec)
             except (KeyError, sqlite3.Error) as error:
                 if any(method.containing_service is service for method in methods):
                     reason = f"its state_type {state_type!r} is unknown" if isinstance(error, KeyError) else error

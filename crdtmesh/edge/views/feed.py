@@ -13,7 +13,7 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.durable.projections.tracks import state_of
-from crdtmesh.runtime.state.history.rows import RowLog, find_row, row_prefix
+from crdtmesh.runtime.state.history.view_rows import ViewRowLog, find_row, row_prefix
 from crdtmesh.runtime.state.linearizable_registers import live_lineage
 
 # Limits of one message to the SQL query process. Building it takes about 3 ms of the event loop.
@@ -27,7 +27,7 @@ class TableFeed:
     def __init__(self, replica: Replica, actor: ActorAddress) -> None:
         self._replica = replica
         self._state = state_of(actor)
-        self._log: RowLog | None = None
+        self._log: ViewRowLog | None = None
         self._prefix = ""
         self._has_new_state = True
         self._is_cleared = False

@@ -29,8 +29,8 @@ from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import Follow
 from crdtmesh.runtime.durable.projections.tracks import state_of
 from crdtmesh.runtime.errors import ErrorCode
-from crdtmesh.runtime.records.records import CallTuple
-from crdtmesh.runtime.state.history.rows import ViewTable
+from crdtmesh.runtime.model.objects import CallTuple
+from crdtmesh.runtime.state.history.view_rows import ViewTable
 from crdtmesh.runtime.state.linearizable_registers import live_lineage
 
 _LOG: Final = logging.getLogger(__name__)

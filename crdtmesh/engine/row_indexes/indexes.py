@@ -10,7 +10,7 @@ from crdtmesh.crdts.maps.row import ROW_TYPE
 from crdtmesh.engine.row_indexes.index import QueryShape, RowIndex
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
-from crdtmesh.replication.state.entries.named_rows import RowBatch
+from crdtmesh.replication.state.entries.named_entries import PackedBatch
 
 INDEXES_MAX: Final = 128
 BYTES_MAX: Final = 256 * 1024 * 1024
@@ -118,7 +118,7 @@ class RowIndexes:
                 ):
                     self._drop(index)
 
-    def wanted_rows(self, batch: RowBatch) -> list[bytes]:
+    def wanted_rows(self, batch: PackedBatch) -> list[bytes]:
         """Returns the transferred rows that an index may need."""
         return batch.all_if(batch.type_name == ROW_TYPE and any(system == batch.system for system, _ in self._by_table))
 

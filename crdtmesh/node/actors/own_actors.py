@@ -17,7 +17,7 @@ from crdtmesh.errors import StartError
 from crdtmesh.node.actors.command_host import CommandHost
 from crdtmesh.node.actors.host_process import HostProcess
 from crdtmesh.node.actors.supervisor import Supervisor
-from crdtmesh.node.warnings.table import Condition
+from crdtmesh.node.warnings.catalog import Condition
 from crdtmesh.observability import logs
 
 _LOG: Final = logging.getLogger(__name__)

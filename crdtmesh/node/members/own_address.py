@@ -127,18 +127,18 @@ class OwnAddress:
         known, version = addresses(), self._target.version
         # Looked up each time, because an address moves to a bridge when its interface joins one.
         self._interface = known.get(self.host, self._interface)
-        kept = successor(self.host, self._interface, known)
-        if self.is_proven and kept == self.host:
-            return kept
-        is_makeshift = _is_makeshift(kept or self.host, self._interface or "")
-        if kept is not None and knows_peers and not is_makeshift:
-            return kept
+        following = successor(self.host, self._interface, known)
+        if self.is_proven and following == self.host:
+            return following
+        is_makeshift = _is_makeshift(following or self.host, self._interface or "")
+        if following is not None and knows_peers and not is_makeshift:
+            return following
         if routed := _from_route(version):
             return routed
         if is_makeshift:  # the network may have no gateway
             better = {host: interface for host, interface in known.items() if not _is_makeshift(host, interface)}
-            return _on_an_interface(version, better) or kept
-        return kept
+            return _on_an_interface(version, better) or following
+        return following
 
 
 def _is_link_local(host: str) -> bool:

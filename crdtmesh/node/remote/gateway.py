@@ -17,7 +17,7 @@ from crdtmesh.node.remote.batches import Origin
 from crdtmesh.node.remote.mesh_id import MeshId
 from crdtmesh.node.security.expiry import date_text, ends_soon
 from crdtmesh.node.warnings.active import ActiveWarnings
-from crdtmesh.node.warnings.table import Condition
+from crdtmesh.node.warnings.catalog import Condition
 from crdtmesh.observability.remotes import RemoteRow
 
 if TYPE_CHECKING:

@@ -22,7 +22,7 @@ from crdtmesh.node.background import start_task
 from crdtmesh.node.rights.counter_rights import AT_ONCE, all_counters, replica_ids_of
 from crdtmesh.node.rights.own_rights import NotAgreed, heir_of, reclaim_runs
 from crdtmesh.node.rights.run_owners import DISKS_KEY, Disk, RunOwners, listing, read_disks
-from crdtmesh.node.warnings.table import Condition
+from crdtmesh.node.warnings.catalog import Condition
 from crdtmesh.observability import logs
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.levels import MAJORITY, MESH_SYSTEM, NON_VOTERS_KEY, voters_key

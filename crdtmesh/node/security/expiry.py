@@ -8,7 +8,7 @@ from typing import Final
 
 from crdtmesh.identity.names import Name, parse
 from crdtmesh.identity.tokens import TokenEntry
-from crdtmesh.node.warnings.table import Condition
+from crdtmesh.node.warnings.catalog import Condition
 
 # Long enough for a site that is visited once a quarter.
 EXPIRY_WARNING_DAYS: Final = 90

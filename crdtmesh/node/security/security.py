@@ -46,7 +46,7 @@ from crdtmesh.node.security.expiry import (
     token_warnings,
 )
 from crdtmesh.node.security.ticket_keys import TicketKeys
-from crdtmesh.node.warnings.table import Condition
+from crdtmesh.node.warnings.catalog import Condition
 from crdtmesh.observability import logs
 from crdtmesh.wire.gen.crdtmesh.v1.cluster_pb2 import SecurityStatus
 

@@ -19,7 +19,7 @@ from typing import Final, NamedTuple
 
 from crdtmesh.identity.errors import IdentityError, RenewalRefused
 from crdtmesh.identity.names import Name
-from crdtmesh.identity.revocations import Record, digest_of, gossip_key_hash
+from crdtmesh.identity.revocations import SignedRevocation, digest_of, gossip_key_hash
 from crdtmesh.identity.trust_messages import TrustMessage
 from crdtmesh.node.security.security import NodeSecurity
 from crdtmesh.observability import logs
@@ -106,7 +106,7 @@ class Trust:
             self.refuse_renewal(error, peer.name.name)
             return replace(response, refusal=str(error))
 
-    def apply(self, records: Iterable[Record], gossip_key: bytes = b"", *, source: str = "") -> None:
+    def apply(self, records: Iterable[SignedRevocation], gossip_key: bytes = b"", *, source: str = "") -> None:
         """Merges, enforces and stores records, and switches to a gossip key if the newest order names it."""
         self.security.refresh()  # a command, or another node on this machine, may have written the files
         for reason in self._list.merge(records):
@@ -147,6 +147,6 @@ class Trust:
         return next((key for key in keyring.keys if gossip_key_hash(key) == order.key_hash), b"")
 
 
-def _about(peer: Peer, records: Iterable[Record]) -> tuple[Record, ...]:
+def _about(peer: Peer, records: Iterable[SignedRevocation]) -> tuple[SignedRevocation, ...]:
     """Returns at most one record about a peer, so that a banned peer can cause only one signature check."""
     return tuple(record for record in records if record.subject == peer.name.uri)[:1]

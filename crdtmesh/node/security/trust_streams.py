@@ -25,7 +25,7 @@ class Response(NamedTuple):
     message: TrustMessage
 
 
-class _Stream:
+class _Connection:
     """One side of a connection, without I/O. `peer` is set once the other side has proved to be a node."""
 
     def __init__(self, trust: Trust, *, dials: bool) -> None:
@@ -61,7 +61,7 @@ class AcceptedExchange:
         self.is_finished = False
         self._trust = trust
         self._host = host
-        self._stream = _Stream(trust, dials=False)
+        self._stream = _Connection(trust, dials=False)
 
     def receive(self, data: bytes) -> bytes:
         """Handles received bytes, and returns the bytes to send. A refused peer is not told why."""
@@ -94,7 +94,7 @@ async def exchange(trust: Trust, endpoint: gossip.Endpoint, signing_request: byt
 async def _request(
     trust: Trust, endpoint: gossip.Endpoint, previous: Response | None, signing_request: bytes
 ) -> Response:
-    stream = _Stream(trust, dials=True)
+    stream = _Connection(trust, dials=True)
     async with asyncio.timeout(EXCHANGE_TIMEOUT_S):
         reader, writer = await asyncio.open_connection(endpoint.host, endpoint.port)
         try:
@@ -113,7 +113,7 @@ async def _request(
 
 
 async def _send_and_receive(
-    stream: _Stream, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    stream: _Connection, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
 ) -> TrustMessage | None:
     if not writer.is_closing():
         writer.write(stream.channel.take_outgoing())

@@ -1,1 +1,1 @@
-"""The warnings that `status` shows. `table` has their texts, and `active` tracks those that are reported by events."""
+"""The warnings that `status` shows. `catalog` has their texts, and `active` tracks those that events report."""

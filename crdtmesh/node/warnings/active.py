@@ -9,7 +9,7 @@ import logging
 import time
 from typing import Final
 
-from crdtmesh.node.warnings.table import SHOWN_FOR_A_MINUTE, Condition
+from crdtmesh.node.warnings.catalog import SHOWN_FOR_A_MINUTE, Condition
 from crdtmesh.observability import logs
 
 _LOG: Final = logging.getLogger(__name__)

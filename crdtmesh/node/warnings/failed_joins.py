@@ -10,7 +10,7 @@ import logging
 from typing import Final
 
 from crdtmesh.node.warnings.active import RecentWarnings
-from crdtmesh.node.warnings.table import Condition
+from crdtmesh.node.warnings.catalog import Condition
 from crdtmesh.observability import logs
 
 _LOG: Final = logging.getLogger(__name__)

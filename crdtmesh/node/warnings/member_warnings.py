@@ -12,9 +12,9 @@ import gossip
 from crdtmesh.links.security import is_loopback
 from crdtmesh.node.mesh_tag import TAG, decode
 from crdtmesh.node.warnings.active import ActiveWarnings
+from crdtmesh.node.warnings.catalog import Condition
 from crdtmesh.node.warnings.failed_joins import FailedJoins
 from crdtmesh.node.warnings.name_conflicts import NameConflicts
-from crdtmesh.node.warnings.table import Condition
 from crdtmesh.node.warnings.voter_warnings import voter_warnings
 
 _REJECTED_PACKETS: Final = (Condition.OTHER_KEYS, Condition.HIDDEN)

@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
 from crdtmesh.node.warnings.active import WARNINGS_MAX
-from crdtmesh.node.warnings.table import Condition
+from crdtmesh.node.warnings.catalog import Condition
 from crdtmesh.observability import logs
 from crdtmesh.runtime.address import ActorAddress
 

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 import gossip
 from crdtmesh.node.mesh_tag import TAG, decode
-from crdtmesh.node.warnings.table import Condition
+from crdtmesh.node.warnings.catalog import Condition
 
 
 class _Unable(NamedTuple):

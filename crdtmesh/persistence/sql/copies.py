@@ -79,8 +79,8 @@ def write_database_copy(copy: Copy, options: SqlOptions, *, replaces: bool) -> C
                 raise
             cause = str(error)
         else:
-            kept = [row.node for row in pool.rows if row not in replaced]
-            return copy.result(size_bytes)._replace(replaced=[row.node for row in replaced], kept=kept)
+            remaining = [row.node for row in pool.rows if row not in replaced]
+            return copy.result(size_bytes)._replace(replaced=[row.node for row in replaced], remaining=remaining)
     raise StoreUnreachable(
         f"{where} did not confirm the commit ({cause}), so the store may have been restored; "
         "restore it again with --replace"

@@ -7,7 +7,7 @@ their store. A large row is split into parts, because a document of 64 MiB would
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Final
 
-from crdtmesh.persistence.backend import TABLES, Checksums, Row, Table, before_first
+from crdtmesh.persistence.backend import TABLES, Checksums, StoredRow, StoreTable, before_first
 from crdtmesh.persistence.errors import StoreTooNew, StoreUnreachable
 from crdtmesh.persistence.sql.connection import Connection, Part, atomically
 
@@ -77,7 +77,7 @@ def _create_schema(connection: Connection) -> None:
             connection.execute("INSERT INTO crdtmesh_schema VALUES (%s)", (SCHEMA_VERSION,))
 
 
-def parts_of(rows: Iterable[Row]) -> Iterator[Part]:
+def parts_of(rows: Iterable[StoredRow]) -> Iterator[Part]:
     """Splits rows into parts. The last part of a row is shorter than `PART_BYTES`, and may be empty."""
     for key, checksum, data in rows:
         for number in range(len(data) // PART_BYTES + 1):
@@ -91,17 +91,17 @@ class StoreRows:
         self._connection = connection
         self._store = store
 
-    def pages(self, table: Table, *, after: Any = None) -> Iterator[Sequence[Row]]:
+    def pages(self, table: StoreTable, *, after: Any = None) -> Iterator[Sequence[StoredRow]]:
         """Yields all rows of a table, or those after a key; see `Snapshot.pages`."""
         after = after or before_first(table)
         while rows := self.page(table, after):
             yield rows
             after = rows[-1][0]
 
-    def page(self, table: Table, after: Any, outside: Checksums | None = None) -> list[Row]:
+    def page(self, table: StoreTable, after: Any, outside: Checksums | None = None) -> list[StoredRow]:
         """Returns the next rows after a key; with `outside`, only rows whose checksum is outside that range."""
         wanted = "" if outside is None else " AND checksum NOT BETWEEN %s AND %s"
-        rows: list[Row] = self._connection.query(
+        rows: list[StoredRow] = self._connection.query(
             f"SELECT id, checksum, data FROM crdtmesh_{table} WHERE store = %s AND id > %s AND part = 0{wanted}"
             f" ORDER BY id LIMIT {STATEMENT_ROWS // 2}",
             (self._store, after, *(outside or ())),
@@ -128,7 +128,7 @@ class StoreRows:
         [(low, high)] = self._connection.query(sql, (self._store,))
         return range(1, 1) if high is None else range(low, high + 1)
 
-    def insert(self, table: Table, rows: Iterable[Row]) -> None:
+    def insert(self, table: StoreTable, rows: Iterable[StoredRow]) -> None:
         """Inserts rows whose keys the table does not have."""
         parts: list[Part] = []
         size_bytes = 0
@@ -141,7 +141,7 @@ class StoreRows:
         if parts:
             self._connection.insert(f"crdtmesh_{table}", self._store, parts)
 
-    def delete(self, table: Table, keys: Sequence[Any]) -> None:
+    def delete(self, table: StoreTable, keys: Sequence[Any]) -> None:
         """Deletes the rows of these keys, if there are any."""
         # MariaDB turns a list of 1,000 values into a subquery, for which it scans the table.
         for start in range(0, len(keys), STATEMENT_ROWS // 2):

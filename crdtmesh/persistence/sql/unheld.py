@@ -8,7 +8,7 @@ import contextlib
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from crdtmesh.persistence.backend import Table
+from crdtmesh.persistence.backend import StoreTable
 from crdtmesh.persistence.errors import StoreForeign, StoreInUse, shown
 from crdtmesh.persistence.meta_checks import check_format
 from crdtmesh.persistence.row_codec import RowCodec
@@ -33,7 +33,9 @@ def list_stores(options: SqlOptions) -> leases.Listing:
         return leases.await_listing(connection, options.cluster, options.times)
 
 
-def read_rows(options: SqlOptions, row: StoreRow, after: Mapping[Table, Any]) -> Iterator[tuple[Table, Any, bytes]]:
+def read_rows(
+    options: SqlOptions, row: StoreRow, after: Mapping[StoreTable, Any]
+) -> Iterator[tuple[StoreTable, Any, bytes]]:
     """Yields table, key and contents of the rows that follow the given key in each table.
 
     Raises:

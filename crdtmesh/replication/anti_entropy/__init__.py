@@ -13,5 +13,5 @@ shard.
 
 Any message may be lost, duplicated or reordered. Every chunk of a repair is valid on its own, and the next round sends
 whatever is still missing. A peer that lacks events which were already trimmed from the dot index needs `transfer`
-instead. Read `repair` first, then `repair_session`. A repair of many small entries sends them whole (`row_selection`).
+instead. Read `repair` first, then `repair_session`. Many small entries are sent whole (`packed_selection`).
 """

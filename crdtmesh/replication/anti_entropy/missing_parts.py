@@ -4,7 +4,7 @@ from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.crdts.core.dots import Dot
 from crdtmesh.replication import messages
 from crdtmesh.replication.state.entries.events import EntryState
-from crdtmesh.replication.state.entries.rows import read_row
+from crdtmesh.replication.state.entries.packing import read_row
 
 
 def encode_lacking(repair: messages.Repair, theirs: CausalContext) -> bytes:
@@ -14,15 +14,15 @@ def encode_lacking(repair: messages.Repair, theirs: CausalContext) -> bytes:
         repair: the message with each entry's complete state, either decoded or still in its disk format.
         theirs: the events that the peer has applied.
     """
-    kept: list[Dot] = []
+    surviving: list[Dot] = []
     table = repair.base.table
-    entries = tuple([_lacking(each, theirs, kept) for each in repair.entries])
-    base = repair.base.difference(CausalContext(table, kept)) if kept else repair.base
+    entries = tuple([_lacking(each, theirs, surviving) for each in repair.entries])
+    base = repair.base.difference(CausalContext(table, surviving)) if surviving else repair.base
     return messages.encode_repair(table, repair._replace(entries=entries, base=base))
 
 
-def _lacking(state: EntryState, theirs: CausalContext, kept: list[Dot]) -> EntryState:
-    """Reduces a CRDT state to the part that the peer has not applied. Appends the applied live dots to `kept`.
+def _lacking(state: EntryState, theirs: CausalContext, surviving: list[Dot]) -> EntryState:
+    """Reduces a CRDT state to the part that the peer has not applied. Appends the applied live dots to `surviving`.
 
     If two machines have used one replica id, a dot can be live in two entries (`transfer.lost_parts`). It is in the
     context of only one of them, and is sent only with that entry. The peer gets the other element from an audit.
@@ -35,7 +35,7 @@ def _lacking(state: EntryState, theirs: CausalContext, kept: list[Dot]) -> Entry
     for dot in data_type.dots(store):
         live += 1
         if dot in theirs:
-            kept.append(dot)
+            surviving.append(dot)
         elif dot in context:
             sent.add(dot)
     if len(sent) < live:

@@ -48,7 +48,7 @@ class Checksums(NamedTuple):
     pages: tuple[tuple[str, bytes], ...]
 
 
-class Records(NamedTuple):
+class LedgerPages(NamedTuple):
     """The sender's records in the pages that differ, and those that were announced to it."""
 
     seals: tuple[Seal, ...]
@@ -109,10 +109,12 @@ _SEAL: Final = Fields(Seal, BINARY, _NUMBER)
 _FOLD: Final = Fields(FoldRecord, BINARY, _TEXT, _NUMBER, _NUMBER, _NUMBER)
 
 # The first byte of a message is its position here.
-_KINDS: Final[list[Any]] = [Checksums, Records, Verdict, Query, Progress, Summary]
+_KINDS: Final[list[Any]] = [Checksums, LedgerPages, Verdict, Query, Progress, Summary]
 _FORMATS: Final[list[Fields[Any]]] = [
     Fields(Checksums, many(_ITEMS_MAX, _TEXT, BINARY)),
-    Fields(Records, many(_ITEMS_MAX, Field(_SEAL.write, _SEAL.read)), many(_ITEMS_MAX, Field(_FOLD.write, _FOLD.read))),
+    Fields(
+        LedgerPages, many(_ITEMS_MAX, Field(_SEAL.write, _SEAL.read)), many(_ITEMS_MAX, Field(_FOLD.write, _FOLD.read))
+    ),
     Fields(Verdict, FLAG, FLAG, FLAG),
     Fields(Query, many(_RUNS_MAX, BINARY)),
     Fields(Progress, many(_ITEMS_MAX, _TEXT, _NUMBER, BINARY, _NUMBER), FLAG),
@@ -134,10 +136,10 @@ def decode_message(payload: bytes) -> object:
     return decode(payload[1:], ReplicaTable(), read)
 
 
-def announced_records(ledger: Ledger) -> Records:
+def announced_records(ledger: Ledger) -> LedgerPages:
     """Returns the records that peers have shown to this node, and whose pages it still lacks."""
     seals = sorted([each for each in ledger.announced if isinstance(each, Seal)])
-    return Records(tuple(seals), tuple(sorted([each for each in ledger.announced if isinstance(each, FoldRecord)])))
+    return LedgerPages(tuple(seals), tuple(sorted([each for each in ledger.announced if isinstance(each, FoldRecord)])))
 
 
 class Admission:
@@ -171,7 +173,7 @@ class Admission:
         self.outdates_links = False
         self.summary: Summary | None = None
         self._unknown_overrun: list[bytes] = []
-        self._sent = self._received = Records((), ())
+        self._sent = self._received = LedgerPages((), ())
         self._has_sent = False
         self._verdict: Verdict | None = None
         self._overrun: list[bytes] = []
@@ -195,7 +197,7 @@ class Admission:
             self.unshown.clear()
             self._sent = self._records_for(message)
             self._send(encode_message(self._sent))
-        elif isinstance(message, Records) and self._has_sent and self._verdict is None:
+        elif isinstance(message, LedgerPages) and self._has_sent and self._verdict is None:
             self._received = message
             self._verdict = self._judge(self._sent, message)
             self._send(encode_message(self._verdict))
@@ -263,7 +265,7 @@ class Admission:
         is_bystander = bool(self._overrun) and set(self._overrun).isdisjoint(succession.own_runs())
         return is_bystander and succession.has_mesh and self.summary is not None and self.old_side is None
 
-    def _records_for(self, theirs: Checksums) -> Records:
+    def _records_for(self, theirs: Checksums) -> LedgerPages:
         known = set(theirs.pages)
         ledger = self._succession.ledger
         ledger.refresh()
@@ -271,9 +273,9 @@ class Admission:
         announced = announced_records(ledger)
         seals = [seal for page in differing for seal in page.seals] + list(announced.seals)
         folds = [record for page in differing for record in page.folds] + list(announced.folds)
-        return Records(tuple(seals[:_RECORDS_MAX]), tuple(folds[:_RECORDS_MAX]))
+        return LedgerPages(tuple(seals[:_RECORDS_MAX]), tuple(folds[:_RECORDS_MAX]))
 
-    def _judge(self, ours: Records, theirs: Records) -> Verdict:
+    def _judge(self, ours: LedgerPages, theirs: LedgerPages) -> Verdict:
         succession = self._succession
         for run, events in sorted(set(theirs.seals).difference(ours.seals)):
             if count_events(run, succession.systems) > events:
@@ -303,7 +305,7 @@ class Admission:
             self._query = Query(tuple([*self._overrun, *self._succession.own_runs()][-_RUNS_MAX:]))
             self._send(encode_message(self._query))
 
-    def _learn(self, theirs: Records) -> None:
+    def _learn(self, theirs: LedgerPages) -> None:
         """Adds the peer's records to the ledger, unless another link has outdated the verdicts."""
         ledger = self._succession.ledger
         is_unchecked = bool(self.unshown.difference(theirs.seals, theirs.folds))

@@ -144,7 +144,11 @@ OFFSET: Final = _companion(
     deletion=Deletion.BY_MARK,
 )
 VIEW_ROW: Final = _companion(
-    "A row of a projection's view", "runtime.state.history.rows", "LWWRegister", "\0rows\0", deletion=Deletion.BY_MARK
+    "A row of a projection's view",
+    "runtime.state.history.view_rows",
+    "LWWRegister",
+    "\0rows\0",
+    deletion=Deletion.BY_MARK,
 )
 
 KINDS: Final = (

@@ -22,19 +22,19 @@ from crdtmesh.replication.log.checkpoint import (
     SHARD_KIND,
     STEP_KIND,
     Checkpoints,
-    PeersRow,
     ShardName,
+    StoredPeers,
 )
 from crdtmesh.replication.options import MESSAGE_BYTES_MAX
-from crdtmesh.replication.state.entries.rows import name_in
-from crdtmesh.replication.state.shards.entry_table import EntryTable
+from crdtmesh.replication.state.entries.packing import name_in
 from crdtmesh.replication.state.shards.shard import Shard
+from crdtmesh.replication.state.shards.shard_entries import ShardEntries
 from crdtmesh.replication.state.shards.systems import Systems
 
 
 def load_rows(
     loaded: Iterable[Loaded], systems: Systems, checkpoints: Checkpoints, replay: Callable[[bytes], None]
-) -> RowLoader:
+) -> EntryLoader:
     """Loads the records of a store: first the state rows, then the log.
 
     Args:
@@ -45,7 +45,7 @@ def load_rows(
     Raises:
         CorruptRecord: a record is not valid for this version.
     """
-    loader = RowLoader(systems)
+    loader = EntryLoader(systems)
     is_state_loaded = False
     for record in loaded:
         if isinstance(record, StateRows):
@@ -82,19 +82,19 @@ def _begins_well(data: bytes) -> bool:
     return True
 
 
-class RowLoader:
+class EntryLoader:
     """Restores shards from state rows. Rows usually arrive in key order, which allows a fast path."""
 
     def __init__(self, systems: Systems) -> None:
         self._systems = systems
         self.clock_bound_ms = 0
-        self.peers = PeersRow()
+        self.peers = StoredPeers()
         self.index_rows: dict[ShardName, int] = {}
         self.promises: list[tuple[bytes, bytes]] = []
-        # The key prefix and the shard's `EntryTable` of the entry that was loaded last. The next row usually belongs to
-        # the same shard.
+        # The key prefix and the shard's `ShardEntries` of the entry that was loaded last. The next row usually belongs
+        # to the same shard.
         self._entry_head = b""
-        self._entries: EntryTable | None = None
+        self._entries: ShardEntries | None = None
         # The rows of the shards' contexts name bases, so they wait for the rows of all steps.
         self._steps: dict[str, list[tuple[bytes, bytes]]] = {}
         self._contexts: list[tuple[Shard, bytes, bytes]] = []
@@ -157,7 +157,7 @@ class RowLoader:
             if data is None:
                 raise CodecError("the row has no data")
             if key == PEERS_KEY:
-                self.peers = PeersRow.of(data)
+                self.peers = StoredPeers.of(data)
                 return
             if key == CALLS_KEY:
                 return

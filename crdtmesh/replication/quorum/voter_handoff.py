@@ -126,7 +126,7 @@ class VoterHandoff:
             self._promises.inherit(inherit.promises)
             targets.add_part(inherit)
 
-    def on_told(self, peer: str, told: quorum_wire.Told) -> None:
+    def on_catch_up_end(self, peer: str, told: quorum_wire.Told) -> None:
         """Handles the end of a peer's catch-up response. It is ignored if the peer does not count toward quorum yet."""
         for targets in self._asked(peer, told.number):
             if told.marks and told.status is not quorum_wire.VoterStatus.UNCOUNTED:

@@ -7,5 +7,6 @@ outbox calls, so that one event can change both.
 
 Each shard has three nested sets of dots: the known set (its causal context) contains the applied set (the dots of the
 applied events), which contains the trim point (the dots that are no longer indexed). The dot index maps every known dot
-above the trim point to its entry. Read `shard` first, which explains these invariants, then `events` and `entry_table`.
+above the trim point to its entry. Read `shard` first, which explains these invariants, then `events` and
+`shard_entries`.
 """

@@ -13,7 +13,7 @@ from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.errors import CodecError
 from crdtmesh.replication.errors import LimitExceeded
 
-Row = tuple[int, str, bytes]
+SegmentRecord = tuple[int, str, bytes]
 """A record's time in Unix milliseconds, its key, and its value in msgpack."""
 
 RECORD_BYTES_MAX: Final = 64 * 1024
@@ -35,7 +35,7 @@ _PLAIN: Final = b"\x00"
 _ZLIB: Final = b"\x01"
 
 
-def row_of(at_ms: int, key: str, value: PlainValue) -> Row:
+def row_of(at_ms: int, key: str, value: PlainValue) -> SegmentRecord:
     """Encodes a record whose value is known to be plain.
 
     Raises:
@@ -49,7 +49,7 @@ def row_of(at_ms: int, key: str, value: PlainValue) -> Row:
     return at_ms, key, data
 
 
-def size_of(row: Row) -> int:
+def size_of(row: SegmentRecord) -> int:
     """Returns about how many bytes a row takes before compression."""
     return _ROW_BYTES + len(row[1]) + len(row[2])
 
@@ -62,7 +62,7 @@ def unpacked(data: bytes) -> Any:
         raise CodecError(f"expected msgpack: {error}") from None
 
 
-def encode(rows: Sequence[Row]) -> bytes:
+def encode(rows: Sequence[SegmentRecord]) -> bytes:
     """Returns the data of a segment."""
     steps: list[int] = []
     previous_ms = 0
@@ -73,7 +73,7 @@ def encode(rows: Sequence[Row]) -> bytes:
     return _ZLIB + zlib.compress(body) if len(body) >= _COMPRESSED_BYTES_MIN else _PLAIN + body
 
 
-def decode(data: bytes, count: int) -> list[Row]:
+def decode(data: bytes, count: int) -> list[SegmentRecord]:
     """Returns the rows of a segment.
 
     Raises:
@@ -85,7 +85,7 @@ def decode(data: bytes, count: int) -> list[Row]:
     for column, kind in zip(columns, (int, str, bytes), strict=True):
         if not (isinstance(column, tuple) and len(column) == count and set(map(type, column)) == {kind}):
             raise CodecError(f"expected a segment's column of {count} times {kind.__name__}")
-    rows: list[Row] = []
+    rows: list[SegmentRecord] = []
     at_ms = 0
     for step, key, value in zip(columns[0], columns[1], columns[2], strict=True):
         at_ms += step

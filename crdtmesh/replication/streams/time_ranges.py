@@ -5,7 +5,7 @@ from collections.abc import Collection
 from typing import Final, NamedTuple
 
 from crdtmesh.replication.streams.layout import HOUR_MS
-from crdtmesh.replication.streams.segments import Row
+from crdtmesh.replication.streams.segments import SegmentRecord
 
 # These limits keep a block's ranges far smaller than the block.
 _GAPS_MAX: Final = 4
@@ -20,7 +20,7 @@ class TimeRange(NamedTuple):
     keys: tuple[str, ...]
 
 
-def ranges_of(rows: Collection[Row]) -> list[TimeRange]:
+def ranges_of(rows: Collection[SegmentRecord]) -> list[TimeRange]:
     """Splits records at their widest gaps. A block is open for an hour at most, so no shorter gap shows a stray."""
     ordered = sorted([(row[0], row[1]) for row in rows])
     gaps = [(ordered[end][0] - ordered[end - 1][0], end) for end in range(1, len(ordered))]

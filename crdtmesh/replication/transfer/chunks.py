@@ -5,7 +5,7 @@ from typing import Any, NamedTuple
 from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.crdts.core.dots import ReplicaTable
 from crdtmesh.replication.state.entries.events import AnyType, EntryName, EntryState
-from crdtmesh.replication.state.entries.rows import read_row, write_row
+from crdtmesh.replication.state.entries.packing import read_row, write_row
 from crdtmesh.replication.transfer import messages
 
 

@@ -19,8 +19,8 @@ from crdtmesh.crdts.core.dots import DOT_BITS, N_MAX, Dot
 from crdtmesh.replication.pacing import RANGES_PER_ENTRY
 from crdtmesh.replication.state.entries.entry import Entry
 from crdtmesh.replication.state.entries.events import EntryName, EntryState, Offered
-from crdtmesh.replication.state.entries.named_rows import NamedRows
-from crdtmesh.replication.state.entries.rows import read_row
+from crdtmesh.replication.state.entries.named_entries import NamedEntries
+from crdtmesh.replication.state.entries.packing import read_row
 from crdtmesh.replication.state.expiry.expiry import expiring_key, latest_ms
 from crdtmesh.replication.state.shards.prepared_joins import PreparedJoins
 from crdtmesh.replication.state.shards.shard import Change, Shard
@@ -41,7 +41,7 @@ class Taken(NamedTuple):
     """
 
     changes: list[Change]
-    cold: NamedRows
+    cold: NamedEntries
     lost: list[EntryName]
 
 
@@ -63,7 +63,7 @@ class Merge:
         shard: Shard,
         takeover: Takeover,
         states: Iterable[EntryState],
-        rows: Iterable[NamedRows],
+        rows: Iterable[NamedEntries],
         spans: Iterable[tuple[Dot, Dot]],
     ) -> None:
         self.takeover = takeover
@@ -74,7 +74,7 @@ class Merge:
         self._detects_losses: Final = lost_parts.can_detect(shard, takeover.low)
         # The entries, rows and spans that are left for `commit`.
         self._states: Final = {state.name: state for state in states}
-        self._rows: Final = NamedRows()
+        self._rows: Final = NamedEntries()
         for chunk in rows:
             self._rows.update(chunk)
         if len(self._rows):

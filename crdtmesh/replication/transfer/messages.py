@@ -63,7 +63,7 @@ class Stage(NamedTuple):
         done: the requested buckets that this chunk completes.
         grown: in the last chunk, the dots that the sender has learned of since the offer; otherwise None.
         unapplied: in the last chunk, the sender's known dots that it has not applied; otherwise None.
-        rows: entries in their disk format (`state.entries.rows`). All of their events are in the offer's `low`. Used
+        rows: entries in their disk format (`state.entries.packing`). All of their events are in the offer's `low`. Used
             only for a receiver that has no events.
     """
 

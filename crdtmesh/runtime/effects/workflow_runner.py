@@ -18,8 +18,8 @@ from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.events import OneWayCallFailed
 from crdtmesh.runtime.kernel.kernel import Kernel
 from crdtmesh.runtime.messages import ONE_WAY_TIMEOUT_MS, CallExtra, CallFailure, ChannelMessage
-from crdtmesh.runtime.records.phases import TurnPhase
-from crdtmesh.runtime.records.records import Caller, Turn
+from crdtmesh.runtime.model.objects import Caller, Turn
+from crdtmesh.runtime.model.phases import TurnPhase
 from crdtmesh.runtime.routing.peer_requests import PeerRequests, Received, Request, RequestKind, Response
 from crdtmesh.runtime.routing.router import Router
 from crdtmesh.runtime.state.durable_calls import DurableCall
@@ -195,7 +195,7 @@ class WorkflowRunner:
         """
         source = turn.actor
         publisher = source if source.name else None
-        if not broadcast.is_kept:
+        if not broadcast.is_durable:
             overflow = self.fan_out.send(source.system, broadcast, CallExtra(trace_context(turn.metadata), publisher))
             if overflow is not None and publisher is None:
                 return overflow

@@ -13,7 +13,7 @@ from crdtmesh.replication.state.entries.entry import EntryView, Snapshot
 from crdtmesh.replication.state.entries.entry_sizes import length_of_parts
 from crdtmesh.runtime.definition import ActorDefinition, StateKind
 from crdtmesh.runtime.messages import StateUpdate, TurnEffects
-from crdtmesh.runtime.records.records import Activation
+from crdtmesh.runtime.model.objects import Activation
 from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.linearizable_registers import is_nothing
 from crdtmesh.runtime.state.opaque_state import OpaqueState

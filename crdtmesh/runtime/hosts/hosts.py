@@ -19,8 +19,8 @@ from crdtmesh.runtime.errors import RegistrationRefused
 from crdtmesh.runtime.hosts.hung_handlers import HungHandlers
 from crdtmesh.runtime.hosts.silent_hosts import SilentHosts
 from crdtmesh.runtime.messages import ActorOffer, HostId
+from crdtmesh.runtime.model.objects import Host
 from crdtmesh.runtime.placement.per_node import PerNodeActors
-from crdtmesh.runtime.records.records import Host
 
 
 class Hosts:

@@ -10,9 +10,9 @@ from collections.abc import Sequence
 from typing import Final
 
 from crdtmesh.runtime.messages import HostId
+from crdtmesh.runtime.model.objects import Host, Turn
+from crdtmesh.runtime.model.phases import TurnPhase
 from crdtmesh.runtime.origins import ATTEMPTS
-from crdtmesh.runtime.records.phases import TurnPhase
-from crdtmesh.runtime.records.records import Host, Turn
 
 SUSPECT_LOSSES: Final = 2
 

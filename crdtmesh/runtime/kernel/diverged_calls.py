@@ -6,7 +6,7 @@ If the argument differed only in a timestamp or a random id, the write was appli
 from typing import Final, NamedTuple
 
 from crdtmesh.runtime.address import ActorAddress, declared_as
-from crdtmesh.runtime.records.records import Turn
+from crdtmesh.runtime.model.objects import Turn
 
 REMEMBERED_NS: Final = 7 * 24 * 3_600 * 1_000_000_000
 """How long a case is shown. Dead letters are listed for as long."""

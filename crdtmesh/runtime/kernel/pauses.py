@@ -57,7 +57,7 @@ class Selector(NamedTuple):
         return self.actor in ("", actor.name, actor.parent)
 
 
-class _Record(NamedTuple):
+class _StoredPause(NamedTuple):
     at_ms: int
     selector: Selector
     is_paused: bool
@@ -81,8 +81,8 @@ class Pauses:
 
     def __init__(self, replica: Replica) -> None:
         self._replica = replica
-        self._records: list[_Record] = []
-        self._orphans: list[_Record] = []
+        self._records: list[_StoredPause] = []
+        self._orphans: list[_StoredPause] = []
         self._paused: set[Selector] = set()
         self._resumed_ms: dict[Selector, int] = {}
         self.since_ms: dict[Selector, int] = {}
@@ -93,17 +93,19 @@ class Pauses:
         """Reads the pauses from the replica. Call it when `PAUSES` has changed."""
         view = self._replica.read(PAUSES)
         elements: Any = () if view is None else view.value()
-        records: set[_Record] = set()
-        exemptions: list[_Record] = []
+        records: set[_StoredPause] = set()
+        exemptions: list[_StoredPause] = []
         for element in elements:
             match element:
                 case (str(system), str(actor), str(action), int(at_ms), bool(is_paused)):
-                    records.add(_Record(at_ms, Selector(system, actor, action), is_paused))
+                    records.add(_StoredPause(at_ms, Selector(system, actor, action), is_paused))
                 case (str(system), str(actor), str(action), int(at_ms), bool(is_paused), str(parent)):
                     if not parent:
-                        exemptions.append(_Record(at_ms, Selector(system, actor, action, is_declared=True), is_paused))
+                        exemptions.append(
+                            _StoredPause(at_ms, Selector(system, actor, action, is_declared=True), is_paused)
+                        )
                     else:
-                        records.add(_Record(at_ms, Selector(system, actor, action, parent), is_paused))
+                        records.add(_StoredPause(at_ms, Selector(system, actor, action, parent), is_paused))
         self._orphans = []  # stored data: exemptions whose pause 0.5.0 has removed; the next resume removes them
         for exemption in exemptions:
             short = exemption._replace(selector=exemption.selector.names)
@@ -153,7 +155,7 @@ class Pauses:
             CrdtError, ReplicationError: nothing was changed.
         """
         existing = (each for each in self._records if each.is_paused and each.selector.names == selector.names)
-        record = next(existing, _Record(now_ms, selector, True))
+        record = next(existing, _StoredPause(now_ms, selector, True))
         self._replica.update(PAUSES, record.operations("add"), ticket=None, wall_ms=wall_ms)
         self.load()
 
@@ -172,7 +174,7 @@ class Pauses:
         is_declared = all(each.selector.is_declared for each in outdated if each.is_paused)
         outdated += [each for each in self._records if not each.is_paused][:-PAUSES_MAX]
         operations = [step for each in dict.fromkeys(outdated + self._orphans) for step in each.operations("remove")]
-        operations += _Record(now_ms, selector._replace(is_declared=is_declared), False).operations("add")
+        operations += _StoredPause(now_ms, selector._replace(is_declared=is_declared), False).operations("add")
         self._replica.update(PAUSES, operations, ticket=None, wall_ms=wall_ms)
         self.load()
 

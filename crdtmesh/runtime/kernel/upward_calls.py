@@ -10,7 +10,7 @@ from typing import NamedTuple
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import ActorDefinition
-from crdtmesh.runtime.records.records import Activation, Turn
+from crdtmesh.runtime.model.objects import Activation, Turn
 from crdtmesh.runtime.state.durable_calls import OutboxWrite
 from crdtmesh.runtime.state.history.reading import EventsLost
 

@@ -20,8 +20,8 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.kernel.kernel import Kernel
-from crdtmesh.runtime.records.phases import TimedTask
-from crdtmesh.runtime.records.records import Peer, Turn
+from crdtmesh.runtime.model.objects import Peer, Turn
+from crdtmesh.runtime.model.phases import TimedTask
 from crdtmesh.runtime.routing.peer_requests import PeerRequests, Request, RequestKind, Response
 from crdtmesh.runtime.state.counter_shares import COUNTER_TYPE, Demand, ShareRecord, own_rights
 from crdtmesh.runtime.turns.dispatch import Turns

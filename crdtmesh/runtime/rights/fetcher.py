@@ -13,11 +13,11 @@ from typing import Final
 from crdtmesh.common.entry_keys import key_text
 from crdtmesh.crdts.errors import RightsUnreachable
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.state.entries.named_rows import RowBatch
+from crdtmesh.replication.state.entries.named_entries import PackedBatch
 from crdtmesh.runtime.kernel.kernel import Kernel
 from crdtmesh.runtime.messages import CallFailure
-from crdtmesh.runtime.records.phases import TimedTask, TurnPhase
-from crdtmesh.runtime.records.records import Host, Turn
+from crdtmesh.runtime.model.objects import Host, Turn
+from crdtmesh.runtime.model.phases import TimedTask, TurnPhase
 from crdtmesh.runtime.rights.exchange import RightsExchange, RightsRequest
 from crdtmesh.runtime.state.counter_shares import (
     COUNTER_TYPE,
@@ -98,7 +98,7 @@ class RightsFetcher:
             self._waits.registered.discard(counter)
             self._check_later(counter)
 
-    def wanted_rows(self, batch: RowBatch) -> list[bytes]:
+    def wanted_rows(self, batch: PackedBatch) -> list[bytes]:
         """Returns the transferred rows for `changed`: the bounded counters."""
         return batch.all_if(batch.type_name == COUNTER_TYPE)
 

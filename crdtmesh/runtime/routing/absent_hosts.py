@@ -8,8 +8,8 @@ from typing import Final
 
 from crdtmesh.common.call_metadata import WAITING_METADATA
 from crdtmesh.runtime.kernel.kernel import Kernel
+from crdtmesh.runtime.model.objects import Turn
 from crdtmesh.runtime.origins import Origin
-from crdtmesh.runtime.records.records import Turn
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.undeclared import UndeclaredActors
 from crdtmesh.runtime.routing.unplaced import RETRY_NS, RETRY_PART, Unplaced, waited_ns

@@ -1,7 +1,7 @@
 """Ends calls early, because their deadline has passed or their caller has cancelled them.
 
 A call that is still queued is removed and never runs. If a host has the call, the host is notified, but its result is
-still applied. `records.phases` lists the outcome of a timeout in each phase.
+still applied. `model.phases` lists the outcome of a timeout in each phase.
 """
 
 from collections.abc import Callable, Iterable
@@ -10,8 +10,8 @@ from typing import Final
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.kernel.kernel import Kernel
-from crdtmesh.runtime.records.phases import TurnKind, TurnPhase
-from crdtmesh.runtime.records.records import Activation, Caller, Turn
+from crdtmesh.runtime.model.objects import Activation, Caller, Turn
+from crdtmesh.runtime.model.phases import TurnKind, TurnPhase
 from crdtmesh.runtime.routing.lifecycle import Lifecycle
 from crdtmesh.runtime.routing.peers import PeerCalls, store_refusal_code
 from crdtmesh.runtime.routing.remote_calls import RemoteCalls

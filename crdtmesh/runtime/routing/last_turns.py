@@ -6,8 +6,8 @@ ended, which later calls cannot prolong.
 
 from crdtmesh.common.call_metadata import WAITING_METADATA
 from crdtmesh.runtime.kernel.kernel import Kernel
+from crdtmesh.runtime.model.objects import Host, Turn
 from crdtmesh.runtime.origins import Origin
-from crdtmesh.runtime.records.records import Host, Turn
 from crdtmesh.runtime.turns.replies.waiting_turns import waiting_turn
 
 

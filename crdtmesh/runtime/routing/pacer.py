@@ -19,9 +19,9 @@ from crdtmesh.runtime.definition import ActorDefinition, StateKind
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.events import MessagesDropped
 from crdtmesh.runtime.kernel.kernel import Kernel
+from crdtmesh.runtime.model.objects import Activation, Turn
+from crdtmesh.runtime.model.phases import TimedTask, TurnPhase
 from crdtmesh.runtime.placement.placement import Site
-from crdtmesh.runtime.records.phases import TimedTask, TurnPhase
-from crdtmesh.runtime.records.records import Activation, Turn
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.routing.peers import PeerCalls
 from crdtmesh.runtime.routing.start_lanes import NO_TARGET, Lane, Target

@@ -14,9 +14,9 @@ from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.kernel.kernel import Kernel
 from crdtmesh.runtime.messages import CallExtra
+from crdtmesh.runtime.model.objects import Turn
+from crdtmesh.runtime.model.phases import TimedTask, TurnPhase
 from crdtmesh.runtime.placement.placement import Place, Site
-from crdtmesh.runtime.records.phases import TimedTask, TurnPhase
-from crdtmesh.runtime.records.records import Turn
 from crdtmesh.runtime.routing.peers import PeerCalls
 from crdtmesh.runtime.routing.unplaced import RETRY_NS
 from crdtmesh.runtime.turns.deduplication.late_attempts import is_late

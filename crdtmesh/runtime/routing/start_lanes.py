@@ -5,8 +5,8 @@ from typing import Final, NamedTuple
 
 from crdtmesh.common.pacing import LOADS_MAX
 from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.runtime.records.phases import Phase, TurnPhase
-from crdtmesh.runtime.records.records import Turn
+from crdtmesh.runtime.model.objects import Turn
+from crdtmesh.runtime.model.phases import Phase, TurnPhase
 
 
 class Target(NamedTuple):

@@ -4,7 +4,7 @@ from crdtmesh.common.nested_calls import FAMILY_CHARS
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.state.entries import operation_ids
-from crdtmesh.replication.state.entries.operation_ids import NO_JOBS_MS, CallHashes, Records, ids_key
+from crdtmesh.replication.state.entries.operation_ids import NO_JOBS_MS, CallHashes, IdElements, ids_key
 from crdtmesh.replication.state.journal.companion_sets import records_with
 from crdtmesh.runtime.state.state_lineage import Lineage
 
@@ -30,7 +30,7 @@ def has_holds_of(replica: Replica, key: EntryKey, owner: bytes) -> bool:
     return operation_ids.has_holds_of(replica.read(ids_key(key)), owner) or replica.journal.has_holds_of(key, owner)
 
 
-def records(replica: Replica, key: EntryKey, text: str) -> Records:
+def records(replica: Replica, key: EntryKey, text: str) -> IdElements:
     """Returns a key's companion set, together with the records of an id or of a call's hash that have left it."""
     return records_with(replica.journal, key, replica.read(ids_key(key)), text)
 
@@ -46,8 +46,8 @@ def family_size(replica: Replica, key: EntryKey, owner: bytes, operation_id: str
     """Returns how many different ids of this id's family a work has recorded."""
     family = operation_id[:FAMILY_CHARS]
     moved = replica.journal.work_records(key, owner, FAMILY_CHARS).ids.get(family, ())
-    kept = operation_ids.ids_with_prefix(replica.read(ids_key(key)), family)
-    return len(moved) + len([each for each in kept if each not in moved])
+    in_companion = operation_ids.ids_with_prefix(replica.read(ids_key(key)), family)
+    return len(moved) + len([each for each in in_companion if each not in moved])
 
 
 def family_dropped(replica: Replica, key: EntryKey, owner: bytes, operation_id: str) -> set[str]:

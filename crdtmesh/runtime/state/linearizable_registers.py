@@ -52,34 +52,35 @@ def state_of(value: PlainValue, version: int) -> OpaqueState:
     return OpaqueState(LINEARIZABLE_URL, version.to_bytes(VERSION_BYTES, "big") + values.encode(value))
 
 
-def found_in(kept: Any) -> RegisterValue:
+def found_in(stored: Any) -> RegisterValue:
     """Decodes the stored form of a register into its plain value and version."""
-    value = plain(kept)
+    value = plain(stored)
     return RegisterValue(
-        value, 0 if kept is value or kept[0] != LINEARIZABLE_URL else int.from_bytes(kept[1][:VERSION_BYTES], "big")
+        value,
+        0 if stored is value or stored[0] != LINEARIZABLE_URL else int.from_bytes(stored[1][:VERSION_BYTES], "big"),
     )
 
 
 def current(entry: EntryView | None) -> tuple[PlainValue, Ballot | None]:
     """Returns a register's plain value, and the ballot under which it was written (None if there was none)."""
-    kept = None if entry is None else opaque.current(entry.store)
-    lineage = opaque.lineage_of(kept)
-    value = None if entry is None or entry.is_hidden else plain(kept)
+    stored = None if entry is None else opaque.current(entry.store)
+    lineage = opaque.lineage_of(stored)
+    value = None if entry is None or entry.is_hidden else plain(stored)
     return value, lineage.ballot if lineage.stamps else None
 
 
 def live_lineage(entry: EntryView | None) -> Lineage:
     """Returns the metadata embedded in an actor's state; NO_LINEAGE if the state is absent, removed or expired."""
-    kept = None if entry is None or entry.is_hidden else current_state(entry.store)
-    return opaque.NO_LINEAGE if is_nothing(kept) else opaque.lineage_of(kept)
+    stored = None if entry is None or entry.is_hidden else current_state(entry.store)
+    return opaque.NO_LINEAGE if is_nothing(stored) else opaque.lineage_of(stored)
 
 
-def is_nothing(kept: Any) -> bool:
+def is_nothing(stored: Any) -> bool:
     """Whether a register's stored value is absent or a removal marker."""
-    match kept:
+    match stored:
         case [str(type_url), bytes(data), Mapping()]:
             return type_url == LINEARIZABLE_URL and data[VERSION_BYTES:] == _NOTHING
-    return kept is None
+    return stored is None
 
 
 def version_of(ballot: Ballot, number: int) -> int:
@@ -93,9 +94,9 @@ def ballot_in(store: RegisterStore) -> Ballot:
     stored data: the first builds of 0.1.0 derived a value's version from the clock, not from the ballot. The
     ballot that such a version implies may be higher than the stored ballot, so the higher of the two is returned.
     """
-    kept = current_state(store)
-    ballot = opaque.lineage_of(kept).ballot
-    match kept:
+    stored = current_state(store)
+    ballot = opaque.lineage_of(stored).ballot
+    match stored:
         case [str(type_url), bytes(data), Mapping()] if type_url == LINEARIZABLE_URL:
             version = int.from_bytes(data[:VERSION_BYTES], "big")
             return max(ballot, ballot._replace(counter=version >> NUMBER_BITS))

@@ -87,7 +87,7 @@ def parse_attempt(text: str) -> Attempt | None:
     return Attempt(receipt, serial, known_mark, tuple(confirmed))
 
 
-class Record(NamedTuple):
+class ReceiptsOfSite(NamedTuple):
     """The receipts of one site in one state.
 
     Attributes:
@@ -113,12 +113,14 @@ class Record(NamedTuple):
         marking_process, _, marking_number = self.mark.partition(".")
         return process != marking_process or int(number) <= int(marking_number)
 
-    def after(self, attempt: Attempt, *, has_route: bool = False) -> Record:
+    def after(self, attempt: Attempt, *, has_route: bool = False) -> ReceiptsOfSite:
         """Returns the record once an attempt has been applied."""
         confirmed = {receipt[:CALL_CHARS] for receipt in attempt.confirmed}
-        kept = [receipt for receipt in self.receipts if receipt[:CALL_CHARS] not in confirmed]
+        remaining = [receipt for receipt in self.receipts if receipt[:CALL_CHARS] not in confirmed]
         added = [attempt.receipt] * (2 if has_route else 1)
-        return Record(attempt.serial if len(kept) < len(self.receipts) else self.mark, (*kept, *added))
+        return ReceiptsOfSite(
+            attempt.serial if len(remaining) < len(self.receipts) else self.mark, (*remaining, *added)
+        )
 
     def listing(self, attempt: Attempt) -> str:
         """Returns the mark and some receipts, for a refusal. Different attempts get different receipts."""
@@ -127,24 +129,24 @@ class Record(NamedTuple):
         return " ".join([self.mark, *self.receipts[page::pages]])
 
 
-def parse_listing(listing: object) -> Record | None:
-    """Parses a result of `Record.listing`. Returns None for anything else."""
+def parse_listing(listing: object) -> ReceiptsOfSite | None:
+    """Parses a result of `ReceiptsOfSite.listing`. Returns None for anything else."""
     if not isinstance(listing, str) or not _LISTING.fullmatch(listing):
         return None
     mark, *receipts = listing.split()
-    return Record(mark, tuple(receipts))
+    return ReceiptsOfSite(mark, tuple(receipts))
 
 
-def record_in(stored: str, site: str) -> Record | None:
+def record_in(stored: str, site: str) -> ReceiptsOfSite | None:
     """Returns a site's record in a state's tag; None if it has none, and may not get one (`MESHES_MAX`)."""
     line = _line_of(stored, site)
     if not _LINE.fullmatch(line):
-        return Record() if stored.count(f"\n{caller_of(site)}-") < MESHES_MAX else None
+        return ReceiptsOfSite() if stored.count(f"\n{caller_of(site)}-") < MESHES_MAX else None
     _, _, mark, *receipts = line.split()
-    return Record(mark, tuple(receipts))
+    return ReceiptsOfSite(mark, tuple(receipts))
 
 
-def with_record(stored: str, site: str, record: Record, generation: int) -> str:
+def with_record(stored: str, site: str, record: ReceiptsOfSite, generation: int) -> str:
     """Returns a state's tag with a new record for a site. For `generation`, see `without_forgotten`."""
     line = _line_of(stored, site)
     others = stored.replace(f"\n{line}", "", 1) if line else stored

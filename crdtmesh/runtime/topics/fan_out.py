@@ -9,7 +9,7 @@ from crdtmesh.runtime.definition import DEFAULT_ACTION
 from crdtmesh.runtime.events import MessagesDropped
 from crdtmesh.runtime.kernel.kernel import Kernel
 from crdtmesh.runtime.messages import CallExtra
-from crdtmesh.runtime.records.records import Turn
+from crdtmesh.runtime.model.objects import Turn
 from crdtmesh.runtime.routing.pacer import Pacer, Start
 from crdtmesh.runtime.topics.channels import Channels
 from crdtmesh.runtime.workflow import Broadcast

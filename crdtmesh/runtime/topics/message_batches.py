@@ -13,8 +13,8 @@ from crdtmesh.replication.options import COMPANIONS_PER_EVENT_MAX
 from crdtmesh.replication.outputs import EntryKey, EventRun
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.kernel.kernel import Kernel
-from crdtmesh.runtime.records.phases import TurnPhase
-from crdtmesh.runtime.records.records import Turn
+from crdtmesh.runtime.model.objects import Turn
+from crdtmesh.runtime.model.phases import TurnPhase
 from crdtmesh.runtime.state.durable_calls import companion_parts
 from crdtmesh.runtime.topics.channels import Channels
 from crdtmesh.runtime.topics.message_blocks import BYTES_MAX, group_of

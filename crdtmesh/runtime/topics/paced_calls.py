@@ -10,8 +10,8 @@ from typing import Final
 
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.messages import CallExtra
-from crdtmesh.runtime.records.phases import TurnPhase
-from crdtmesh.runtime.records.records import Turn
+from crdtmesh.runtime.model.objects import Turn
+from crdtmesh.runtime.model.phases import TurnPhase
 from crdtmesh.runtime.routing.pacer import Pacer
 from crdtmesh.runtime.routing.peer_requests import PeerRequests, Received, Request, RequestKind, Response
 from crdtmesh.runtime.topics.channels import Channels

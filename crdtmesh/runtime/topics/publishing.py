@@ -34,9 +34,9 @@ from crdtmesh.runtime.messages import (
     Operations,
     TurnEffects,
 )
+from crdtmesh.runtime.model.objects import Activation, Host, Turn
+from crdtmesh.runtime.model.phases import TimedTask, TurnPhase
 from crdtmesh.runtime.placement.remote_offers import RemoteOffers
-from crdtmesh.runtime.records.phases import TimedTask, TurnPhase
-from crdtmesh.runtime.records.records import Activation, Host, Turn
 from crdtmesh.runtime.routing.lifecycle import Lifecycle
 from crdtmesh.runtime.routing.peer_requests import PeerRequests, Request, RequestKind, unconfirmed
 from crdtmesh.runtime.routing.peers import PeerCalls
@@ -124,10 +124,10 @@ class Publishing:
         extra = CallExtra(metadata, None) if metadata else None
         if (turn := self._admit(caller, call_id, system, extra)) is not None:
             turn.operation_id = operation_id
-            self._run(turn, partial(self._store, turn, broadcast), is_ordered=broadcast.is_kept)
+            self._run(turn, partial(self._store, turn, broadcast), is_ordered=broadcast.is_durable)
 
     def _store(self, turn: Turn, broadcast: Broadcast) -> bool:
-        if broadcast.is_kept and not self.is_ready:
+        if broadcast.is_durable and not self.is_ready:
             return False
         results, workflow = self._turns.results, Workflow((), broadcast, None)
         if (problem := results.outbox.refusal(turn, workflow)) is not None:
@@ -267,7 +267,7 @@ class Publishing:
         workflow = did.workflow if isinstance(did, TurnEffects) else None
         if workflow is None:
             return False
-        has_message = workflow.broadcast is not None and workflow.broadcast.is_kept
+        has_message = workflow.broadcast is not None and workflow.broadcast.is_durable
         if any(CALL_ID_METADATA in effect.metadata for effect in workflow.effects):
             return not self._kernel.standing.permits(Basis.CALLS)
         return has_message and not self.is_ready

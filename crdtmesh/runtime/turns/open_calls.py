@@ -4,8 +4,8 @@ from collections.abc import Iterable
 from typing import Final, NamedTuple
 
 from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.runtime.records.phases import TurnKind, TurnPhase
-from crdtmesh.runtime.records.records import Turn
+from crdtmesh.runtime.model.objects import Turn
+from crdtmesh.runtime.model.phases import TurnKind, TurnPhase
 from crdtmesh.runtime.turns.writes.results import Cause, cause_of
 
 _PHASES: Final = {

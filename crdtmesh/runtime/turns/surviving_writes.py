@@ -6,7 +6,7 @@ an instance that they keep busy could otherwise never be deleted.
 
 from crdtmesh.replication.replica import Replica
 from crdtmesh.runtime.definition import DEFAULT_ACTION
-from crdtmesh.runtime.records.records import Activation
+from crdtmesh.runtime.model.objects import Activation
 
 
 def was_written_by_call(activation: Activation) -> bool:

@@ -45,12 +45,12 @@ class Session:
             return
         beginning = _shard_of(token) if has_awaited else token.partition(".")[0]
         with _CHANGING:
-            kept = self._tokens.get(system, [])
-            known = kept if before is None else before
+            present = self._tokens.get(system, [])
+            known = present if before is None else before
             included = {
                 each for each in known if beginning == (_shard_of(each) if has_awaited else each.partition(".")[0])
             }
-            self._tokens[system] = [each for each in kept if each not in included and each != token] + [token]
+            self._tokens[system] = [each for each in present if each not in included and each != token] + [token]
 
 
 def in_session(

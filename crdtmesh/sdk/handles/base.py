@@ -8,7 +8,7 @@ from crdtmesh.common.durations import Duration
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.sdk.errors import invalid_operation
-from crdtmesh.sdk.handles.records import Records
+from crdtmesh.sdk.handles.objects import ObjectConverter
 from crdtmesh.sdk.live.registry import live_type
 from crdtmesh.sdk.modes import OfBoth, Runner, method
 from crdtmesh.sdk.names import nearest
@@ -77,7 +77,7 @@ class Handle(OfBoth[Mode], Generic[Mode, Value]):
         self._state = state
         self._run = run
         self._names = names
-        self._records = Records(of, names)
+        self._records = ObjectConverter(of, names)
         self._kind = live_type(names[2])
         self._read_level, self._write_level = options.pop("read", None), options.pop("write", None)
         self._ttl, self._is_silent = options.pop("ttl", None), options.pop("without_value", False)

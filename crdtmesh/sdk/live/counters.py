@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import ClassVar, cast
 
 from crdtmesh.crdts.core.values import INTEGER_MAX, INTEGER_MIN, PlainValue
-from crdtmesh.crdts.counters.bounded_rows import SUM_MAX
+from crdtmesh.crdts.counters.bounded_rights import SUM_MAX
 from crdtmesh.crdts.errors import shorten
 from crdtmesh.sdk.errors import SoldOut, invalid_operation
 from crdtmesh.sdk.live.base import FixedDict

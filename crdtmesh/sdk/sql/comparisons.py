@@ -18,7 +18,7 @@ from crdtmesh.common.state_formats import DECIMAL, NUMBER
 from crdtmesh.sdk.sql import strftime
 from crdtmesh.sdk.sql.query_times import time_ends
 from crdtmesh.sdk.sql.query_words import Parameters, Words
-from crdtmesh.sdk.sql.table import Table
+from crdtmesh.sdk.sql.sql_table import SqlTable
 
 _PASSING_FUNCTIONS: Final = frozenset({"min", "max", "coalesce", "ifnull"})
 
@@ -34,7 +34,7 @@ _ELEMENT: Final = re.compile(rf'(?:(?:\w+|"[^"]*")\.)?["`[]?(value|atom)["`\]]? 
 def by_value(
     query: str,
     words: Words,
-    tables: Collection[Table],
+    tables: Collection[SqlTable],
     parameters: Parameters,
     formatted: strftime.Rewriting,
     *,
@@ -85,7 +85,7 @@ def without_annotations(column: str) -> str:
     return _ANNOTATIONS.sub(lambda match: match[1] or "", column)
 
 
-def field_kinds(tables: Collection[Table]) -> dict[str, str]:
+def field_kinds(tables: Collection[SqlTable]) -> dict[str, str]:
     """Returns the `Shape.kind` of each field by its name in lower case; empty if fields of that name differ."""
     kinds: dict[str, str] = {}
     for name, kind in (pair for table in tables for each in table.formats for pair in each.field_kinds()):

@@ -16,7 +16,7 @@ from crdtmesh.sdk.sql.comparisons import without_annotations
 from crdtmesh.sdk.sql.declared_actors import DeclaredActor
 from crdtmesh.sdk.sql.queries import column_hints, needs_numbers, prepare
 from crdtmesh.sdk.sql.query_words import Parameters
-from crdtmesh.sdk.sql.tables import Entry, Tables
+from crdtmesh.sdk.sql.sql_tables import Entry, SqlTables
 
 DELETED: Final = sentinel("DELETED")
 """The value that stands for a deleted entry in `LiveTables.apply`."""
@@ -26,7 +26,7 @@ _UNKNOWN_COLUMN: Final = re.compile(r"no such column: ((?:.*\.)?(.+))")
 T = TypeVar("T")
 
 
-class Row(NamedTuple):
+class EntryLocation(NamedTuple):
     """Where an entry is stored. `is_actor` says that it is the state of a named actor, which has its own table."""
 
     entry: Entry
@@ -44,14 +44,14 @@ class LiveTables:
         self._databases = [_Database(own_format, has_numeric_decimals=has_numeric_decimals)]
         self._database_lock = threading.Lock()
         # What the first database holds, to fill the second. Empty once the last database has numbers.
-        self._rows: dict[Row, Any] = {}
+        self._rows: dict[EntryLocation, Any] = {}
         self._actors: dict[str, DeclaredActor] = {}
         # The latest values of the entries that changed during a query. The next update or query writes them.
-        self._pending: dict[Row, Any] = {}
+        self._pending: dict[EntryLocation, Any] = {}
         self._pending_actors: dict[str, DeclaredActor] = {}
         self._pending_lock = threading.Lock()
 
-    def apply(self, changes: Mapping[Row, Any], actors: Mapping[str, DeclaredActor] | None = None) -> None:
+    def apply(self, changes: Mapping[EntryLocation, Any], actors: Mapping[str, DeclaredActor] | None = None) -> None:
         """Makes changes visible to later queries. Never waits for a query, which would stall the client's loop.
 
         Args:
@@ -131,10 +131,10 @@ class _Database:
 
     def __init__(self, own_format: StateFormat | None, *, has_numeric_decimals: bool) -> None:
         self._database = sqlite3.connect(":memory:", isolation_level=None, check_same_thread=False)
-        self.tables = Tables(self._database, own_format=own_format, has_numeric_decimals=has_numeric_decimals)
+        self.tables = SqlTables(self._database, own_format=own_format, has_numeric_decimals=has_numeric_decimals)
         self.tables.commit()
 
-    def write(self, changes: Mapping[Row, Any], actors: Mapping[str, DeclaredActor]) -> None:
+    def write(self, changes: Mapping[EntryLocation, Any], actors: Mapping[str, DeclaredActor]) -> None:
         # Deletions come first, because an instance whose data type has changed keeps its row.
         for row, value in changes.items():
             if value is DELETED:

@@ -13,7 +13,7 @@ from typing import Any, Final
 from crdtmesh.sdk.sql.query_operands import Comparison, Operands, Span
 from crdtmesh.sdk.sql.query_words import BOUNDARIES, Words
 from crdtmesh.sdk.sql.row_table import RowTable
-from crdtmesh.sdk.sql.table import Table
+from crdtmesh.sdk.sql.sql_table import SqlTable
 
 _RANGES: Final = frozenset({"<", "<=", ">", ">=", "between"})
 _EQUALITIES: Final = frozenset({"=", "==", "!=", "<>", "is", "in", "like", "glob", "isnull", "notnull"})
@@ -25,7 +25,7 @@ _BEFORE_OPERAND: Final = BOUNDARIES | {"(", "case", "all"}
 _BEFORE_STAR: Final = frozenset({"select", "distinct", "all", ",", "."})
 
 
-def refuse_ordered_text(words: Words, read: Mapping[Table, set[str]], values: Mapping[int, Any]) -> None:
+def refuse_ordered_text(words: Words, read: Mapping[SqlTable, set[str]], values: Mapping[int, Any]) -> None:
     """Raises `sqlite3.OperationalError` for such a query. `read` has its columns, and `values` its parameters."""
     columns = [(table, column) for table in read if isinstance(table, RowTable) for column in sorted(read[table])]
     if not columns:

@@ -16,7 +16,7 @@ from typing import Any, Final
 from crdtmesh.common.state_formats import TIME, Shape
 from crdtmesh.sdk.sql.query_operands import Operands, Span
 from crdtmesh.sdk.sql.query_words import BOUNDARIES, Words
-from crdtmesh.sdk.sql.table import Table
+from crdtmesh.sdk.sql.sql_table import SqlTable
 
 # The functions that can return one of their arguments, or its value in another row.
 _CHOOSING_FUNCTIONS: Final = frozenset(
@@ -35,7 +35,7 @@ _BEFORE_STAR: Final = frozenset({"select", "distinct", "all", ",", "."})
 _PATH_STEP: Final = re.compile(r'"[^"]*"|[^\'$.\[\]]+')
 
 
-def time_ends(words: Words, tables: Collection[Table], values: Mapping[int, Any]) -> set[int]:
+def time_ends(words: Words, tables: Collection[SqlTable], values: Mapping[int, Any]) -> set[int]:
     """Returns the positions of the tokens that the collation must follow. `values` are from `Words.parameters`."""
     return _Times(words, tables, values).ends()
 
@@ -43,7 +43,7 @@ def time_ends(words: Words, tables: Collection[Table], values: Mapping[int, Any]
 class _Times:
     """What one query shows about times."""
 
-    def __init__(self, words: Words, tables: Collection[Table], values: Mapping[int, Any]) -> None:
+    def __init__(self, words: Words, tables: Collection[SqlTable], values: Mapping[int, Any]) -> None:
         self._words = words
         self._operands = Operands(words)
         self._parameters = {at for at, value in values.items() if isinstance(value, dt.datetime | dt.time)}
@@ -157,7 +157,7 @@ class _Times:
         return [step.strip('"') for step in _PATH_STEP.findall(word)] if word[:1] == "'" else [self._words.name(at)]
 
 
-def _named_shapes(tables: Collection[Table]) -> Iterator[tuple[str, Shape]]:
+def _named_shapes(tables: Collection[SqlTable]) -> Iterator[tuple[str, Shape]]:
     """Yields the columns, and the fields at any depth, with their shapes."""
     for table in tables:
         yield from ((column, shape) for column in table.columns.values() for shape in table.shapes_of(column))

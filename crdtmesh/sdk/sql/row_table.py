@@ -20,7 +20,7 @@ from crdtmesh.common.formatted_text import is_decimal, is_time
 from crdtmesh.common.sqlite_values import quoted
 from crdtmesh.common.state_formats import DECIMAL, TIME, Shape, StateFormat
 from crdtmesh.sdk.sql.conversions import converted
-from crdtmesh.sdk.sql.table import OWN, Table, ValueRules
+from crdtmesh.sdk.sql.sql_table import OWN, SqlTable, ValueRules
 
 _ROWID: Final = "_rowid_"
 
@@ -28,7 +28,7 @@ _FITS: Final = {DECIMAL: is_decimal, TIME: is_time}
 _FRACTION: Final = re.compile(r"\.([0-9]+)")
 
 
-class RowTable(Table):
+class RowTable(SqlTable):
     """A table without a key column. It is created with its first field, because SQLite needs at least one column."""
 
     def __init__(self, database: sqlite3.Connection, name: str, rules: ValueRules) -> None:

@@ -20,7 +20,7 @@ from crdtmesh.sdk.live.snapshot import OBJECT_STATES, Snapshot
 from crdtmesh.sdk.stored_states.opaque import LoadedState, OpaqueType
 from crdtmesh.sdk.stored_states.unknown_fields import UnknownFields
 from crdtmesh.sdk.values.conversions import json_value
-from crdtmesh.sdk.values.record_bytes import with_stored_bytes
+from crdtmesh.sdk.values.object_bytes import with_stored_bytes
 from crdtmesh.sdk.values.type_aliases import without_aliases
 from crdtmesh.wire import payloads
 from crdtmesh.wire.model_notes import is_model

@@ -13,7 +13,7 @@ from typing import Any, Final, NamedTuple
 
 from crdtmesh.sdk.errors import DefinitionError
 from crdtmesh.sdk.stored_states.evolution import UpcastFailed
-from crdtmesh.sdk.stored_states.record_matching import Unplaceable
+from crdtmesh.sdk.stored_states.object_matching import Unplaceable
 from crdtmesh.sdk.stored_states.state_reader import StateReader
 from crdtmesh.sdk.stored_states.state_schema import generated_keys
 from crdtmesh.sdk.stored_states.stored_fields import Selector, filter_message, filter_records
@@ -24,7 +24,7 @@ from crdtmesh.sdk.stored_states.unknown_fields import (
 )
 from crdtmesh.sdk.stored_states.unstored_fields import has_unstored, lost_change
 from crdtmesh.sdk.values.checks import Check, Mismatch, Purpose, check_for, is_record
-from crdtmesh.sdk.values.records import Record, records_in
+from crdtmesh.sdk.values.objects import NestedObject, records_in
 from crdtmesh.sdk.values.round_trip import check_round_trip, is_flat
 from crdtmesh.sdk.values.type_hints import is_typed_dict
 from crdtmesh.wire import payloads
@@ -52,7 +52,7 @@ class LoadedState(NamedTuple):
     value: Any
     known: tuple[str, bytes]
     unknown: UnknownFields = UnknownFields()
-    records: Record | None = None
+    records: NestedObject | None = None
     is_generated: bool = False
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Any, Final, NamedTuple
 
-from crdtmesh.sdk.values.records import Record
+from crdtmesh.sdk.values.objects import NestedObject
 
 # Protobuf's wire types.
 _VARINT, _FIXED_64, _LENGTH_DELIMITED, _FIXED_32 = 0, 1, 2, 5
@@ -32,7 +32,7 @@ Selector = Callable[[StoredField], bool]
 """Is called with each unknown field, and returns whether to delete it."""
 
 
-def filter_records(parent: Record, is_dropped: Selector, names: tuple[str, ...] = ()) -> None:
+def filter_records(parent: NestedObject, is_dropped: Selector, names: tuple[str, ...] = ()) -> None:
     """Removes the selected unknown fields from the records within `parent`."""
     for record in parent.children:
         path = names if parent.kind is None else (*names, str(record.path[0]))
@@ -45,21 +45,21 @@ def filter_records(parent: Record, is_dropped: Selector, names: tuple[str, ...] 
 
 def filter_message(descriptor: Any, data: bytes, is_dropped: Selector, path: tuple[str, ...] = ()) -> bytes:
     """Returns a valid serialized message without the selected unknown fields."""
-    kept = []
+    remaining = []
     for number, tag, content, whole in wire_fields(data):
         field = descriptor.fields_by_number.get(number)
         if field is None:
             own = (*path, str(number))
             is_extension = any(start <= number < end for start, end in descriptor.extension_ranges)
             if not number or is_extension or not is_dropped(StoredField(own, own, may_block=bool(path), encoded=whole)):
-                kept.append(whole)
+                remaining.append(whole)
         elif field.message_type is not None and content is not None:
             inner_path = path if descriptor.GetOptions().map_entry else (*path, field.name)
             inner = filter_message(field.message_type, content, is_dropped, inner_path)
-            kept.append(tag + _varint(len(inner)) + inner)
+            remaining.append(tag + _varint(len(inner)) + inner)
         else:
-            kept.append(whole)
-    return b"".join(kept)
+            remaining.append(whole)
+    return b"".join(remaining)
 
 
 def unknown_in(state: Any) -> list[StoredField]:
@@ -70,7 +70,7 @@ def unknown_in(state: Any) -> list[StoredField]:
         found.append(field)
         return False
 
-    if isinstance(state, Record):
+    if isinstance(state, NestedObject):
         filter_records(state, collect)
     elif hasattr(state, "DESCRIPTOR"):
         filter_message(state.DESCRIPTOR, state.SerializePartialToString(), collect)

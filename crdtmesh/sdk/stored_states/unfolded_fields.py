@@ -11,7 +11,7 @@ from typing import Any, Final, TypeAlias
 
 from crdtmesh.sdk.stored_states.opaque import OpaqueType
 from crdtmesh.sdk.stored_states.stored_fields import wire_field, wire_fields
-from crdtmesh.sdk.values.records import records_in
+from crdtmesh.sdk.values.objects import records_in
 from crdtmesh.wire import payloads
 
 FieldPath: TypeAlias = tuple[str, ...]
@@ -27,15 +27,15 @@ def _note_number(type_url: str) -> int:
 
 def split_unfolded(type_url: str, data: bytes) -> tuple[bytes, set[FieldPath]]:
     """Returns a base snapshot without its note, and the noted paths."""
-    kept: list[bytes] = []
+    remaining: list[bytes] = []
     paths: set[FieldPath] = set()
     note_number = _note_number(type_url)
     for number, _, content, whole in wire_fields(data):
         if number == note_number and content and content.startswith(b'{"unfolded":'):
             paths.update(map(tuple, json.loads(content)["unfolded"]))
         else:
-            kept.append(whole)
-    return b"".join(kept), paths
+            remaining.append(whole)
+    return b"".join(remaining), paths
 
 
 def with_unfolded(type_url: str, data: bytes, paths: set[FieldPath]) -> bytes:

@@ -8,8 +8,8 @@ from __future__ import annotations
 import copy
 from typing import Any
 
-from crdtmesh.sdk.stored_states.record_matching import Unplaceable, is_edited_copy, origins, warn_of_guess
-from crdtmesh.sdk.values.records import WHOLE, Record, is_read_by_validator, path_text, records_in
+from crdtmesh.sdk.stored_states.object_matching import Unplaceable, is_edited_copy, origins, warn_of_guess
+from crdtmesh.sdk.values.objects import WHOLE, NestedObject, is_read_by_validator, path_text, records_in
 from crdtmesh.wire import payloads
 from crdtmesh.wire.new_fields import has_unknown_fields
 
@@ -38,7 +38,7 @@ class UnknownFields:
 class UnknownJsonFields(UnknownFields):
     """The unknown fields of a dataclass, TypedDict, Pydantic model or dict, and the objects that they belong to."""
 
-    def __init__(self, annotation: Any, before: Record) -> None:
+    def __init__(self, annotation: Any, before: NestedObject) -> None:
         self._annotation = annotation
         self._before = before
         self.paths = tuple(map(path_text, before.all_unknown))

@@ -10,7 +10,7 @@ import grpc.aio
 
 
 @contextlib.contextmanager
-def kept_cancellation() -> Iterator[None]:
+def preserved_cancellation() -> Iterator[None]:
     """Raises `CancelledError` if this task was cancelled while it waited for gRPC inside the block.
 
     If the call has just ended for another reason, gRPC reports that reason instead, and the cancelled task would keep

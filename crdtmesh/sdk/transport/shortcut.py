@@ -14,7 +14,7 @@ from typing import Any, Final
 import grpc.aio
 
 from crdtmesh.common.operating_system import IS_WINDOWS
-from crdtmesh.sdk.transport.cancellation import kept_cancellation
+from crdtmesh.sdk.transport.cancellation import preserved_cancellation
 from crdtmesh.wire.framed import SHORTCUT_METADATA, FramedConnection
 from crdtmesh.wire.gen.crdtmesh.v1 import shortcuts_pb2, shortcuts_pb2_grpc
 
@@ -46,7 +46,7 @@ async def each(call: Any, take: Callable[[Any], Awaitable[None] | None]) -> None
     Raises:
         grpc.RpcError: the call failed.
     """
-    with kept_cancellation():
+    with preserved_cancellation():
         if isinstance(call, ShortCall):
             await call.each(take)
             return
@@ -64,7 +64,7 @@ async def _connect(channel: Any) -> tuple[str, FramedConnection] | None:
     if IS_WINDOWS:  # asyncio has no Unix sockets there, but a node in WSL would offer one
         return None
     try:
-        with kept_cancellation():
+        with preserved_cancellation():
             offer = await shortcuts_pb2_grpc.ShortcutsStub(channel).Open(shortcuts_pb2.OpenShortcutRequest())
     except grpc.aio.AioRpcError:
         return None

@@ -17,7 +17,7 @@ from typing import Any, Final
 import grpc.aio
 
 from crdtmesh.sdk.errors import CallError
-from crdtmesh.sdk.transport.cancellation import kept_cancellation
+from crdtmesh.sdk.transport.cancellation import preserved_cancellation
 from crdtmesh.sdk.transport.connection import close_channel, open_channel
 from crdtmesh.sdk.transport.grpc_timeouts import grpc_timeout
 from crdtmesh.wire.gen.crdtmesh.v1 import cluster_pb2, cluster_pb2_grpc
@@ -122,7 +122,7 @@ async def _responds(channel: Any, timeout_s: float | None = None) -> bool:
     """Makes a request that every client may make. gRPC's own pings would be answered even by a node that hangs."""
     timeout = None if timeout_s is None else grpc_timeout(channel, timeout_s)
     try:
-        with kept_cancellation():
+        with preserved_cancellation():
             await cluster_pb2_grpc.ClusterStub(channel).Members(cluster_pb2.MembersRequest(), timeout=timeout)
     except grpc.aio.AioRpcError:
         return False

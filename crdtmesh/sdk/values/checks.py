@@ -291,9 +291,9 @@ def _typed_dict_of(kind: type, scope: _Scope) -> Check:
         if type(value) is not dict:
             raise _mismatch(f"an object for {kind.__name__}", value)
         allowed = checks if check_extra is None else dict.fromkeys(value, check_extra) | checks
-        kept, dropped = split_ignored(_known(value, allowed) if ignores_unknown else value, allowed)
-        _check_field_names(kind, kept, allowed, required)
-        read = {name: _field(kind, name, allowed[name], item) for name, item in kept.items()}
+        accepted, dropped = split_ignored(_known(value, allowed) if ignores_unknown else value, allowed)
+        _check_field_names(kind, accepted, allowed, required)
+        read = {name: _field(kind, name, allowed[name], item) for name, item in accepted.items()}
         return record_dropped(read, dropped, value)
 
     return check

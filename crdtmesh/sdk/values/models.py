@@ -14,9 +14,9 @@ from typing import Annotated, Any, Final, cast
 
 from crdtmesh.sdk.names import nearest
 from crdtmesh.sdk.values.mismatch import Check, Invalid, Mismatch, mismatch
+from crdtmesh.sdk.values.object_bytes import bytes_in, check_decoded
+from crdtmesh.sdk.values.objects import path_text, records_in
 from crdtmesh.sdk.values.other_fields import is_dropping, record_dropped, split_ignored
-from crdtmesh.sdk.values.record_bytes import bytes_in, check_decoded
-from crdtmesh.sdk.values.records import path_text, records_in
 from crdtmesh.sdk.values.type_hints import known_keys, pydantic_fields
 from crdtmesh.wire import payloads
 

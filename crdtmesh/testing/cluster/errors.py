@@ -41,10 +41,10 @@ def location(frames: Iterable[FrameType]) -> str:
 
 def application_traceback(frames: Iterable[tuple[FrameType, int]]) -> TracebackType | None:
     """Returns a traceback of the application's own frames. Pass the outermost first, each with its line."""
-    kept = [(frame, line) for frame, line in frames if _is_application(frame.f_code.co_filename)]
-    nearest = min((_distance(frame.f_code.co_filename) for frame, _ in kept), default=0)
+    own_frames = [(frame, line) for frame, line in frames if _is_application(frame.f_code.co_filename)]
+    nearest = min((_distance(frame.f_code.co_filename) for frame, _ in own_frames), default=0)
     result = None
-    for frame, line in reversed(kept):
+    for frame, line in reversed(own_frames):
         if _distance(frame.f_code.co_filename) == nearest:
             result = TracebackType(result, frame, -1, line)
     return result

@@ -13,7 +13,7 @@ from crdtmesh.edge.grpc_api.server.server import GrpcServer
 from crdtmesh.edge.http_api.server import HttpServer
 from crdtmesh.node.data.storage import NodeStorage
 from crdtmesh.node.machine import Platform
-from crdtmesh.persistence.base import Completion, Record
+from crdtmesh.persistence.base import Completion, StoreWrite
 from crdtmesh.persistence.node_files import NodeFiles
 from crdtmesh.persistence.row_codec import PLAIN
 from crdtmesh.sdk.transport.in_process import running
@@ -57,7 +57,7 @@ class Store(SimulatedStore):
         self.meta = self.open()
         process.on_crash.append(self.crash)
 
-    def write(self, seq: int, records: Sequence[Record]) -> None:
+    def write(self, seq: int, records: Sequence[StoreWrite]) -> None:
         """Queues a commit group, unless the process has crashed."""
         if self._is_open:
             super().write(seq, records)

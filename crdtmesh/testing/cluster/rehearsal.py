@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Final
 
 from crdtmesh.sdk.client.client import Client
-from crdtmesh.sdk.client.kept_calls import list_pages
+from crdtmesh.sdk.client.durable_calls import list_pages
 from crdtmesh.sdk.errors import CallError
 from crdtmesh.sdk.transport.in_process import polling
 from crdtmesh.testing.cluster import settling

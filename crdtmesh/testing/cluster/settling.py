@@ -9,7 +9,7 @@ from crdtmesh.node.node import Node
 from crdtmesh.node.rights.counter_rights import replica_ids_of
 from crdtmesh.replication.levels import MAJORITY
 from crdtmesh.sdk.client.client import Client
-from crdtmesh.sdk.client.kept_calls import KeptCall, dead_and_next_calls
+from crdtmesh.sdk.client.durable_calls import KeptCall, dead_and_next_calls
 from crdtmesh.sdk.errors import CallError
 from crdtmesh.sdk.transport.in_process import polling
 from crdtmesh.testing.cluster.deployment import Deployment

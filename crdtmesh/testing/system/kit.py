@@ -13,7 +13,7 @@ from crdtmesh.common.durations import Duration, seconds
 from crdtmesh.edge.grpc_api.hosts.host_stream import HostStream
 from crdtmesh.sdk.actors.system import System
 from crdtmesh.sdk.client.client import Client
-from crdtmesh.sdk.client.kept_calls import KeptCall, dead_and_next_calls
+from crdtmesh.sdk.client.durable_calls import KeptCall, dead_and_next_calls
 from crdtmesh.sdk.host.calls import HostCalls
 from crdtmesh.sdk.host.host_session import HostSession
 from crdtmesh.sdk.host.lifespan import lifespan_of

@@ -220,7 +220,7 @@ def is_of_grpc_lookup(name):
 
 def of_streams(objects):
     """Selects the objects of the endpoints and of hosts. A watch stays in `replication`, so that it can be resumed."""
-    owners = ("crdtmesh.edge.", "crdtmesh.wire.", "crdtmesh.engine.", "crdtmesh.runtime.records.records.Host")
+    owners = ("crdtmesh.edge.", "crdtmesh.wire.", "crdtmesh.engine.", "crdtmesh.runtime.model.objects.Host")
     return {name: count for name, count in objects.items() if name.startswith(owners)}
 
 

@@ -22,7 +22,7 @@ from crdtmesh.mirror import mirror
 from crdtmesh.sdk.client.client import Client
 from crdtmesh.sdk.client.watch import WatchEvent
 from crdtmesh.sdk.errors import CallError, LimitReached
-from crdtmesh.sdk.sql.tables import Tables
+from crdtmesh.sdk.sql.sql_tables import SqlTables
 from tests.e2e.cli import crdtmesh, eventually, start_python
 from tests.e2e.conftest import Nodes
 
@@ -193,7 +193,7 @@ async def test_oversized_watch_is_split_and_new_prefixes_are_found(
     async with Bounded(a.grpc) as client:
         for key in ("a", "ab", "abc", "b\U0010ffff", "\ud7ffx"):
             await client.state.update("test", key, "EWFlag", Operation("enable"))
-        following = mirror.Mirror(client, "test", "", Tables(database), decoded=nobody)
+        following = mirror.Mirror(client, "test", "", SqlTables(database), decoded=nobody)
         task = asyncio.create_task(following.follow(lambda: None))
         await asyncio.wait_for(following.whole.wait(), 20)
         assert ["a", "ab", "abc", "b\U0010ffff", "\ud7ffx"] == await keys()

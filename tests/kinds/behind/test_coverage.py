@@ -7,7 +7,7 @@ from pathlib import Path
 
 import crdtmesh
 from crdtmesh.replication.task_kinds import MaintenanceTask, Timer
-from crdtmesh.runtime.records.phases import TimedTask
+from crdtmesh.runtime.model.phases import TimedTask
 from crdtmesh.wire.gen.crdtmesh import v1
 from tests.kinds.behind import duties, entries, instances, operators, test_stories, work
 

@@ -136,15 +136,15 @@ class Sequence:
 
     def _flush(self) -> None:
         """Passes the ready blocks to the library, with the deletions that refer to blocks that have arrived."""
-        deleted, kept = [], []
+        deleted, visible = [], []
         for client, start, end in self._deletions:
             clock = self._clocks.get(client, 0)
             if start < clock:
                 deleted.append((client, start, min(end, clock)))
             if end > clock:
-                kept.append((client, max(start, clock), end))
+                visible.append((client, max(start, clock), end))
         ready = {client: blocks for client, blocks in self._ready.items() if blocks}
-        self._ready, self._deletions = {}, kept
+        self._ready, self._deletions = {}, visible
         if ready or deleted:
             self._shown = None
             self._doc.apply_update(pack(ready, deleted))

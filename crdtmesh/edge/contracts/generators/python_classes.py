@@ -52,10 +52,10 @@ def generated(files: FileDescriptorSet, *, with_clients: bool = False, is_packag
         ConfigError: the classes cannot be generated.
     """
     spawns = {file.name for file in files.file if is_spawns(file)}
-    kept = {file.name: _without_imports(file, spawns) for file in files.file if file.name not in spawns}
+    stripped = {file.name: _without_imports(file, spawns) for file in files.file if file.name not in spawns}
     own = own_files(files)
     with tempfile.TemporaryDirectory() as folder:
-        descriptors = FileDescriptorSet(file=(_with_imports(_SDK_FILES) | kept).values())
+        descriptors = FileDescriptorSet(file=(_with_imports(_SDK_FILES) | stripped).values())
         Path(folder, "descriptors").write_bytes(descriptors.SerializeToString())
         outputs = ("python", "pyi", "grpc_python") if with_clients else ("python", "pyi")
         flags = ["--descriptor_set_in=descriptors", *(f"--{output}_out=." for output in outputs)]

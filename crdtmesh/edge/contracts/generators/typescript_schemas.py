@@ -110,7 +110,7 @@ def _with_presence(files: FileDescriptorSet, pool: DescriptorPool) -> FileDescri
 def _types_only(files: FileDescriptorSet, pool: DescriptorPool) -> FileDescriptorSet:
     """Returns the types that the contract's messages use. The files of mere options are large, and vary with protoc."""
     needed = set(own_files(files))
-    kept = []
+    type_lines = []
     for file in reversed(FileDescriptorSet(file=files.file).file):  # a file follows its imports
         if file.name not in needed:
             continue
@@ -123,5 +123,5 @@ def _types_only(files: FileDescriptorSet, pool: DescriptorPool) -> FileDescripto
         file.ClearField("source_code_info")
         file.dependency[:] = sorted(imports - {file.name})
         needed |= imports
-        kept.append(file)
-    return FileDescriptorSet(file=reversed(kept))
+        type_lines.append(file)
+    return FileDescriptorSet(file=reversed(type_lines))

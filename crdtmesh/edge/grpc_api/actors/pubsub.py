@@ -82,7 +82,7 @@ class Messages:
         system = request.system or self._system
         self.refuse_remote(system)
         payload = (request.value.type_url, request.value.value) if request.HasField("value") else (NOOP_URL, b"")
-        broadcast = Broadcast(request.topic, "", *payload, is_kept=request.keep, expires_ms=request.expires_ms)
+        broadcast = Broadcast(request.topic, "", *payload, is_durable=request.keep, expires_ms=request.expires_ms)
         check_name("topic", request.topic)
         await self._starts.admit_readers_of(request.topic)
         runtime = self._engine.woken()

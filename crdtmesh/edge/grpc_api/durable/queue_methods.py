@@ -12,7 +12,7 @@ from crdtmesh.edge.access import current, is_operator
 from crdtmesh.edge.closed_listings import hidden_systems
 from crdtmesh.edge.grpc_api.calls.context import Context, timeout_ms_of
 from crdtmesh.edge.grpc_api.calls.failures import Failed, answering
-from crdtmesh.edge.grpc_api.durable.kept_calls import KeptCallsServicer
+from crdtmesh.edge.grpc_api.durable.durable_calls import DurableCallsServicer
 from crdtmesh.edge.grpc_api.durable.queues import Batch, Queues
 from crdtmesh.edge.grpc_api.durable.work_selectors import resolve_selector
 from crdtmesh.edge.grpc_api.hosts.declared_fields import all_fields, ignored_fields, ignored_key
@@ -29,7 +29,7 @@ from crdtmesh.wire.gen.crdtmesh.v1 import kept_calls_pb2 as pb
 
 
 @answering
-class QueuesServicer(KeptCallsServicer):
+class QueuesServicer(DurableCallsServicer):
     """The methods of `ActorsServicer` for whole queues."""
 
     async def PauseCalls(self, request: pb.WorkSelector, context: Context) -> pb.PauseResponse:  # noqa: N802

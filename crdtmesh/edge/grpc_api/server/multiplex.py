@@ -26,7 +26,7 @@ from crdtmesh.edge.grpc_api.server.request_queue import Request, RequestQueue
 from crdtmesh.edge.grpc_api.state.fast_path import Answers, StateFastPath, failure_response
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallFailure
-from crdtmesh.runtime.records.queue_times import QueueStats
+from crdtmesh.runtime.model.queue_times import QueueStats
 from crdtmesh.wire.columns import MalformedBatch, column, cuts, cuts_by_size
 from crdtmesh.wire.gen.crdtmesh.v1 import shortcuts_pb2 as pb
 from crdtmesh.wire.gen.crdtmesh.v1 import shortcuts_pb2_grpc

@@ -12,7 +12,7 @@ from collections import OrderedDict, deque
 from collections.abc import Awaitable, Iterable
 from typing import Any, Final, NamedTuple, Protocol
 
-from crdtmesh.runtime.records.queue_times import CALM_NS, CHECK_NS, Pace, QueueStats, Shedder, refusal_message
+from crdtmesh.runtime.model.queue_times import CALM_NS, CHECK_NS, Pace, QueueStats, Shedder, refusal_message
 
 BYTES_MAX: Final = 32 * 1024 * 1024
 """The memory of one stream's backlog, about 100,000 small requests. Above it, the stream is not read."""

@@ -11,7 +11,7 @@ from crdtmesh.edge.grpc_api.calls.failures import Failed
 from crdtmesh.engine.engine import Engine
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.errors import ErrorCode
-from crdtmesh.runtime.records.queue_times import Pace, Shedder, refusal_message
+from crdtmesh.runtime.model.queue_times import Pace, Shedder, refusal_message
 
 _MS_NS: Final = 1_000_000
 

@@ -84,7 +84,7 @@ class EventLists:
         if (targets := self._incomplete(peer, mark.number)) is not None:
             targets.by_system[system.name] = [(system.shard(shard), applied) for shard, applied in mark.applied]
 
-    def on_told(self, peer: str, told: quorum_wire.Told) -> None:
+    def on_catch_up_end(self, peer: str, told: quorum_wire.Told) -> None:
         """Handles the end of a peer's list."""
         if (targets := self._incomplete(peer, told.number)) is not None:
             targets.end(told.marks)

@@ -39,7 +39,7 @@ from crdtmesh.replication.agreement.promises import Promises
 from crdtmesh.replication.fields import body_of
 from crdtmesh.replication.kernel import Kernel
 from crdtmesh.replication.levels import MAJORITY, MESH_SYSTEM
-from crdtmesh.replication.log.checkpoint import PeersRow
+from crdtmesh.replication.log.checkpoint import StoredPeers
 from crdtmesh.replication.outputs import Reconciled
 from crdtmesh.replication.quorum import messages as quorum_wire
 from crdtmesh.replication.quorum.catch_up.responses import PromiseResponses, send_marks, send_told
@@ -130,7 +130,7 @@ class Recovery:
         # same voter list and this node is able to respond.
         self._waiting: dict[str, int] = {}
 
-    def loaded(self, row: PeersRow) -> None:
+    def loaded(self, row: StoredPeers) -> None:
         """Restores from disk whether this node had caught up before its restart, and which peers may become voters."""
         # The row must name this node. A disk that was copied from another node may lack writes that this node
         # confirmed.
@@ -345,7 +345,7 @@ class Recovery:
     def _store(self) -> None:
         node = self._kernel.node
         unlisted = self.unlisted | {node} if self._is_new else self.unlisted
-        self._kernel.keep(PeersRow(node if self._has_history else "", unlisted).record())
+        self._kernel.keep(StoredPeers(node if self._has_history else "", unlisted).record())
 
     def _forget_listed(self) -> None:
         left = self.unlisted - self._voters.of(MESH_SYSTEM) - self._voters.non_voters()
@@ -426,9 +426,9 @@ class Recovery:
             self._promises.inherit(inherit.promises)
             targets.add_part(inherit)
 
-    def on_told(self, peer: str, told: quorum_wire.Told) -> None:
+    def on_catch_up_end(self, peer: str, told: quorum_wire.Told) -> None:
         """Handles the end of a peer's catch-up response. If a message was lost, `ask_again` repeats the request."""
-        self._unknown_voters.on_told(peer, told)
+        self._unknown_voters.on_catch_up_end(peer, told)
         targets = self._targets.get(peer)
         if targets is None or told.number != self._number:
             return
@@ -449,7 +449,7 @@ class Recovery:
         if self.unlisted:
             self._forget_listed()
         for peer, number in list(self._waiting.items()):
-            self.on_tell(peer, number)
+            self.on_catch_up_request(peer, number)
         if self._registrations.is_foreign and self._has_met:
             self._register()
         if not self._is_reconciled:
@@ -501,7 +501,7 @@ class Recovery:
 
     # --- responding to peers
 
-    def on_tell(self, peer: str, number: int) -> None:
+    def on_catch_up_request(self, peer: str, number: int) -> None:
         """Handles a peer's catch-up request (TELL) by listing the events applied here in each shard.
 
         A request that names a voter list also asks for this node's Paxos promises. It is deferred until this node has

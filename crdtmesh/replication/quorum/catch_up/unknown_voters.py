@@ -58,7 +58,7 @@ class UnknownVoters:
                 (system.shard(shard), applied) for shard, applied in mark.applied if is_list and shard == self._shard
             ]
 
-    def on_told(self, peer: str, told: quorum_wire.Told) -> None:
+    def on_catch_up_end(self, peer: str, told: quorum_wire.Told) -> None:
         """Stores a peer's response if it is complete. If a message was lost, `Recovery` asks the peer again."""
         if told.number == self._number and peer in self._asked:
             self._asked[peer].end(told.marks)

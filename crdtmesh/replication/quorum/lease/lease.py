@@ -332,7 +332,7 @@ class Lease:
         if (targets := self._targets(peer, mark.number)) is not None:
             targets.by_system[system.name] = [(system.shard(shard), applied) for shard, applied in mark.applied]
 
-    def on_told(self, peer: str, told: quorum_wire.Told) -> None:
+    def on_catch_up_end(self, peer: str, told: quorum_wire.Told) -> None:
         """Handles TOLD: a peer has finished listing the events that this node must fetch to catch up with it."""
         if (targets := self._targets(peer, told.number)) is not None:
             targets.end(told.marks)

@@ -26,7 +26,7 @@ class DecodedEntries:
     """Tracks the decoded entries of a replica, and packs the cold entries.
 
     Attributes:
-        queue: each decoded entry with the function that packs it, oldest first. `EntryTable` adds and removes entries.
+        queue: each decoded entry with the function that packs it, oldest first. `ShardEntries` adds and removes them.
         room: how many more entries may be added. Whoever adds an entry decrements it, and `pack_cold` recounts it.
         packed_count: how many entries have been packed. It is the clock by which "soon" is measured.
     """

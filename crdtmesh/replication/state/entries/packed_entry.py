@@ -13,7 +13,7 @@ from crdtmesh.replication.agreement.registers import REGISTER_TYPE, plain
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.entries.durable_calls import CALL_TYPE
 from crdtmesh.replication.state.entries.entry import Entry, EntryView
-from crdtmesh.replication.state.entries.rows import single_write_in
+from crdtmesh.replication.state.entries.packing import single_write_in
 
 
 class PackedEntry:

@@ -1,6 +1,6 @@
 """Joins many pairs of rows at once, by running their type's code on one pair of each kind.
 
-Two pairs take the same path through `absorb` and `encode` if they have the same shapes (`row_shapes`), and if their
+Two pairs take the same path through `absorb` and `encode` if they have the same shapes (`packed_shapes`), and if their
 dots have the same order and the same memberships in the other side's context. The type joins one such pair. Its result
 shows where each variable goes, and the other results are assembled from columns. No type's join is written twice.
 """
@@ -14,7 +14,7 @@ from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.crdts.core.dots import N_MAX, Dot
 from crdtmesh.crdts.core.scalars import pack_scalar, unpack_message
 from crdtmesh.replication.state.entries.columns import Column, grouped_by, picked, shifted
-from crdtmesh.replication.state.entries.row_shapes import KEY_AT, Alike, DotColumn, Interval, Shape
+from crdtmesh.replication.state.entries.packed_shapes import KEY_AT, Alike, DotColumn, Interval, Shape
 
 
 def join_alike(

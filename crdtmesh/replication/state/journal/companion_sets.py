@@ -11,7 +11,7 @@ from crdtmesh.common.nested_calls import OUTLINE_CHARS
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.entries import operation_ids
 from crdtmesh.replication.state.entries.entry import EntryView
-from crdtmesh.replication.state.entries.operation_ids import NO_JOBS_MS, Moved, Records
+from crdtmesh.replication.state.entries.operation_ids import NO_JOBS_MS, IdElements, Moved
 from crdtmesh.replication.state.journal import blocks
 from crdtmesh.replication.state.journal.blocks import Kind, check_of, token_of
 from crdtmesh.replication.state.journal.journal import Journal, Part
@@ -59,28 +59,28 @@ def _hash_tokens(elements: Sequence[bytes]) -> list[bytes]:
 
 
 def records_with(
-    journal: Journal, key: EntryKey, kept: EntryView | None, text: str, kind: Kind = Kind.RECORDS
-) -> Records:
-    """Returns the set `kept`, together with the records of an id or of a call's hash that have left it."""
+    journal: Journal, key: EntryKey, ids_entry: EntryView | None, text: str, kind: Kind = Kind.RECORDS
+) -> IdElements:
+    """Returns the set `ids_entry`, together with the records of an id or of a call's hash that have left it."""
     moved = journal.records(key, text, kind)
-    return [*moved, *operation_ids.elements_of(kept)] if moved else kept
+    return [*moved, *operation_ids.elements_of(ids_entry)] if moved else ids_entry
 
 
 def is_repeated(
     journal: Journal,
     key: EntryKey,
-    kept: EntryView | None,
+    ids_entry: EntryView | None,
     operation_id: str,
     *,
     now_ms: int,
     jobs_ms: int = NO_JOBS_MS,
     owner: bytes = b"",
 ) -> bool:
-    """Whether the set `kept` or the journal proves an id that has not expired, or that is held for `owner`."""
-    records: Records = kept
+    """Whether the set `ids_entry` or the journal proves an id that has not expired, or that is held for `owner`."""
+    records: IdElements = ids_entry
     if journal.mentions(key, operation_id):
         if journal.has_done(key, "", operation_id, now_ms):
             return True
-        records = records_with(journal, key, kept, operation_id)
+        records = records_with(journal, key, ids_entry, operation_id)
     since_ms = operation_ids.held_since_ms(records, operation_id, owner, now_ms)
     return operation_ids.is_repeated(records, operation_id, wall_ms=since_ms, jobs_ms=jobs_ms)

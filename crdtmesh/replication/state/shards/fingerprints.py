@@ -16,10 +16,10 @@ from typing import Final
 from crdtmesh.crdts.core.dots import ReplicaTable
 from crdtmesh.replication.options import BUCKETS
 from crdtmesh.replication.state.entries.entry import Entry
-from crdtmesh.replication.state.entries.offloaded_rows import OffloadedRow, OffloadedRows
-from crdtmesh.replication.state.entries.rows import CACHED_ROW_BYTES_MAX, canonical_in
+from crdtmesh.replication.state.entries.offloaded_packing import OffloadedPacking, OffloadedPackings
+from crdtmesh.replication.state.entries.packing import CACHED_ROW_BYTES_MAX, canonical_in
 from crdtmesh.replication.state.entries.unknown_types import canonical
-from crdtmesh.replication.state.shards.entry_table import EntryTable
+from crdtmesh.replication.state.shards.shard_entries import ShardEntries
 
 HASH_BYTES: Final = 16
 
@@ -72,12 +72,12 @@ class Fingerprints:
         "_unhashed",
     )
 
-    def __init__(self, table: ReplicaTable, entries: EntryTable, offloaded_rows: OffloadedRows) -> None:
+    def __init__(self, table: ReplicaTable, entries: ShardEntries, offloaded_rows: OffloadedPackings) -> None:
         self._table = table
         self._offloaded_rows = offloaded_rows
         # For large entries, by number: the row that a thread is encoding, and how often encoding was attempted since
         # all hashes were last up to date.
-        self._awaited: dict[int, OffloadedRow] = {}
+        self._awaited: dict[int, OffloadedPacking] = {}
         self._attempts: dict[int, int] = {}
         self._bucket_hashes = [0] * BUCKETS
         # Each entry's current contribution to its bucket hash, by entry number; zeros if it has none.

@@ -12,8 +12,8 @@ from crdtmesh.common.entry_keys import NAMESAKE_PREFIX, SPAWNED_PREFIX
 from crdtmesh.replication.hidden import mesh_kinds
 from crdtmesh.replication.hidden.kind import SEPARATOR
 from crdtmesh.replication.state.entries.entry import Entry
-from crdtmesh.replication.state.entries.named_rows import RowBatch
-from crdtmesh.replication.state.shards.entry_table import EntryTable
+from crdtmesh.replication.state.entries.named_entries import PackedBatch
+from crdtmesh.replication.state.shards.shard_entries import ShardEntries
 from crdtmesh.replication.state.shards.sorted_keys import SortedKeys
 
 RECORD_PREFIXES: Final = (SPAWNED_PREFIX, NAMESAKE_PREFIX)
@@ -26,7 +26,7 @@ _TYPE: Final = mesh_kinds.INSTANCE.type_name
 _RECORDS_PER_STEP: Final = 256
 
 
-def all_but_records(batch: RowBatch) -> list[bytes]:
+def all_but_records(batch: PackedBatch) -> list[bytes]:
     """Returns the keys in a batch of `_mesh` that are not records of instances."""
     return [key for key in batch.rows if batch.type_name != _TYPE or not key.startswith(_PREFIX_BYTES)]
 
@@ -36,7 +36,7 @@ class InstanceRecords:
 
     __slots__ = ("_by_template", "_entries", "_templates", "_unread")
 
-    def __init__(self, entries: EntryTable) -> None:
+    def __init__(self, entries: ShardEntries) -> None:
         self._entries: Final = entries
         self._unread = [key for prefix in RECORD_PREFIXES for key in entries.keys_below(prefix, _TYPE)]
         self._templates: dict[bytes, str] = {}
@@ -67,7 +67,7 @@ class InstanceRecords:
             self._by_template[template].add(key)
 
     def sorted(self, templates: Collection[str], prefix: str, after: tuple[str, str]) -> Iterator[Entry]:
-        """Like `EntryTable.sorted`, for the records of these templates."""
+        """Like `ShardEntries.sorted`, for the records of these templates."""
         while self.read_some():
             pass
         first, wanted = max(prefix, after[0]).encode(), prefix.encode()

@@ -22,8 +22,8 @@ from crdtmesh.replication.outputs import EntryKey, Event
 from crdtmesh.replication.state.entries.decoded_entries import DecodedEntries
 from crdtmesh.replication.state.entries.entry import Entry, EntryView
 from crdtmesh.replication.state.entries.keyspace import checked_system, shard_number
-from crdtmesh.replication.state.entries.offloaded_rows import OffloadedRows
-from crdtmesh.replication.state.entries.rows import canonical_in
+from crdtmesh.replication.state.entries.offloaded_packing import OffloadedPackings
+from crdtmesh.replication.state.entries.packing import canonical_in
 from crdtmesh.replication.state.entries.unknown_types import canonical
 from crdtmesh.replication.state.shards.base_tree import BaseTree
 from crdtmesh.replication.state.shards.recent_changes import RecentChanges
@@ -75,7 +75,7 @@ class System:
         shards: int,
         clock: HybridClock,
         recent: RecentChanges,
-        offloaded_rows: OffloadedRows,
+        offloaded_rows: OffloadedPackings,
         *,
         decoded: DecodedEntries,
         keeps_deleted: bool,
@@ -173,7 +173,7 @@ class Systems:
         self.foldable = Predecessors(frozenset(), frozenset(), frozenset(), lambda: None)
         self.recent: Final = RecentChanges()
         self.decoded: Final = DecodedEntries(options.decoded_entries_max)
-        self.offloaded_rows: Final = OffloadedRows(options, events)
+        self.offloaded_rows: Final = OffloadedPackings(options, events)
         self._systems: dict[str, System] = {}
 
     def __iter__(self) -> Iterator[Shard]:

@@ -29,7 +29,7 @@ class UntouchedEntries:
         """
         if len(self.entries) < self._entries_max:
             return
-        kept: list[Entry] = []
+        staying: list[Entry] = []
         for entry in self.entries:
             shard = self._systems.find_for(entry.key) if entry.is_untouched else None
             if shard is None:
@@ -37,6 +37,6 @@ class UntouchedEntries:
             if entry.open_snapshot is None:
                 shard.entries.drop_unused(entry)
             else:
-                kept.append(entry)
-        self.entries = kept
-        self._entries_max = 2 * len(kept) + UNTOUCHED_MAX
+                staying.append(entry)
+        self.entries = staying
+        self._entries_max = 2 * len(staying) + UNTOUCHED_MAX

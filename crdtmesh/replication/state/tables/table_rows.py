@@ -7,8 +7,8 @@ from crdtmesh.crdts.maps.row import ROW_TYPE
 from crdtmesh.crdts.maps.row_reader import RowReader
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.expiry.expiry import Expiry
-from crdtmesh.replication.state.shards.entry_table import EntryTable
 from crdtmesh.replication.state.shards.shard import Shard
+from crdtmesh.replication.state.shards.shard_entries import ShardEntries
 from crdtmesh.replication.state.shards.systems import Systems
 
 STEP_ROWS: Final = 100
@@ -66,7 +66,7 @@ class TableRows:
                     step = []
             yield step
 
-    def _read(self, system: str, entries: EntryTable, key: bytes) -> dict[str, Any]:
+    def _read(self, system: str, entries: ShardEntries, key: bytes) -> dict[str, Any]:
         self._step_rows += 1
         if self._expiry.is_behind:
             self._expiry.catch_up(EntryKey(system, key.decode(), ROW_TYPE))

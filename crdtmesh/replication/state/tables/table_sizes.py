@@ -5,7 +5,7 @@ from typing import Any, Final
 
 from crdtmesh.common.entry_keys import INSTANCE_SEPARATOR
 from crdtmesh.crdts.maps.row import ROW_TYPE, WHOLE_KEY
-from crdtmesh.replication.state.shards.entry_table import EntryTable
+from crdtmesh.replication.state.shards.shard_entries import ShardEntries
 from crdtmesh.replication.state.tables.table_rows import TableRows
 
 # Counting this many keys takes about two milliseconds.
@@ -50,7 +50,7 @@ def counting(rows: TableRows, system: str, sizes: dict[str, TableSize]) -> Itera
         yield
 
 
-def _has_row(entries: EntryTable, key: bytes) -> bool:
+def _has_row(entries: ShardEntries, key: bytes) -> bool:
     """Whether an entry has a row. A packed one is taken to have one, because decoding it costs twenty times as much."""
     number = entries.keys_of(ROW_TYPE).get(key)
     if number is None:

@@ -16,7 +16,7 @@ from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.options import COMPANIONS_PER_EVENT_MAX
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.kernel.kernel import Kernel
-from crdtmesh.runtime.records.records import Activation
+from crdtmesh.runtime.model.objects import Activation
 from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.turns.outbox.outbox_calls import OutboxCalls
 from crdtmesh.runtime.turns.replies.replies import Replies

@@ -24,7 +24,7 @@ from crdtmesh.replication.outputs import EntryKey, EventRun
 from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.state.entries.durable_calls import is_block, is_outbox_call
 from crdtmesh.replication.state.entries.packed_entry import PackedEntry
-from crdtmesh.replication.state.entries.rows import single_time_in, single_write_in
+from crdtmesh.replication.state.entries.packing import single_time_in, single_write_in
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress, address_in
 from crdtmesh.runtime.definition import MESH_SYSTEM
@@ -82,7 +82,7 @@ class ScheduledCalls:
 
     def stored(self) -> list[EntryKey]:
         """Returns the keys of all calls and jobs, without decoding them. Complexity: O(keys of the replica)."""
-        return [*self._replica.keys(MESH_SYSTEM, SCHEDULE_PREFIX, _TYPE), *self._replica.kept_calls()]
+        return [*self._replica.keys(MESH_SYSTEM, SCHEDULE_PREFIX, _TYPE), *self._replica.outbox_calls()]
 
     def add(
         self, at_ms: int, call: PlainValue, *, wall_ms: int, now_ms: int, suffix: str = ""

@@ -21,7 +21,7 @@ from crdtmesh.replication.levels import MAJORITY
 from crdtmesh.replication.outputs import EntryKey, ReadAt, TicketEvent
 from crdtmesh.replication.quorum.lease.lease import FRESH_NS
 from crdtmesh.runtime.kernel.kernel import Kernel
-from crdtmesh.runtime.records.phases import TimedTask
+from crdtmesh.runtime.model.phases import TimedTask
 
 PAUSE_NS: Final = 250_000_000
 """The shortest interval between two writes of the watermark."""

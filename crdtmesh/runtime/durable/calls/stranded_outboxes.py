@@ -15,13 +15,13 @@ from crdtmesh.replication.agreement.registers import CALLS_TAG, may_embed_calls
 from crdtmesh.replication.hidden.kind import SEPARATOR
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.entries.entry import EntryView
-from crdtmesh.replication.state.entries.named_rows import RowBatch
+from crdtmesh.replication.state.entries.named_entries import PackedBatch
 from crdtmesh.replication.state.entries.packed_entry import PackedEntry
-from crdtmesh.replication.state.entries.rows import has_one_dot
+from crdtmesh.replication.state.entries.packing import has_one_dot
 from crdtmesh.runtime.address import address_of
 from crdtmesh.runtime.definition import MESH_SYSTEM, OPAQUE_TYPE
 from crdtmesh.runtime.kernel.kernel import Kernel
-from crdtmesh.runtime.records.phases import TimedTask
+from crdtmesh.runtime.model.phases import TimedTask
 from crdtmesh.runtime.routing.peers import PeerCalls
 from crdtmesh.runtime.state.opaque_state import lineage_in
 
@@ -63,7 +63,7 @@ class StrandedOutboxes:
         """Starts or stops watching an opaque state, depending on whether it embeds calls."""
         self._watch(key, self._kernel.replica.written(key))
 
-    def wanted_rows(self, batch: RowBatch) -> list[bytes]:
+    def wanted_rows(self, batch: PackedBatch) -> list[bytes]:
         """Returns the transferred rows for `changed`: the states that may embed calls."""
         return [key for key, row in batch.rows.items() if row.find(_TAG) >= 0] if batch.type_name == OPAQUE_TYPE else []
 

@@ -27,8 +27,8 @@ from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.kernel.kernel import Kernel
 from crdtmesh.runtime.kernel.pauses import PAUSES_MAX, Selector
 from crdtmesh.runtime.messages import STATE_CHANGED, STATE_UNCHANGED, CallerId
-from crdtmesh.runtime.records.phases import TimedTask, TurnPhase
-from crdtmesh.runtime.records.records import Turn
+from crdtmesh.runtime.model.objects import Turn
+from crdtmesh.runtime.model.phases import TimedTask, TurnPhase
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.routing.peer_requests import PeerRequests, Received, Request, RequestKind, Response, unconfirmed
 from crdtmesh.runtime.routing.router import Router

@@ -12,9 +12,9 @@ from typing import Final
 
 from crdtmesh.runtime.durable.messages.source import DurableMessages
 from crdtmesh.runtime.kernel.kernel import Kernel
+from crdtmesh.runtime.model.objects import Host, Turn
+from crdtmesh.runtime.model.phases import TurnPhase
 from crdtmesh.runtime.origins import Origin
-from crdtmesh.runtime.records.phases import TurnPhase
-from crdtmesh.runtime.records.records import Host, Turn
 from crdtmesh.runtime.routing.peer_requests import PeerRequests, Received, Request, RequestKind, Response
 from crdtmesh.runtime.topics.consumers import Consumer
 from crdtmesh.runtime.topics.message_blocks import Group

@@ -23,10 +23,10 @@ from crdtmesh.runtime.durable.delivery.dispatcher import Dispatcher
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.kernel.kernel import Kernel
 from crdtmesh.runtime.liveness.liveness import Liveness
+from crdtmesh.runtime.model.objects import Activation
+from crdtmesh.runtime.model.phases import Phase, TimedTask
 from crdtmesh.runtime.origins import Origin
 from crdtmesh.runtime.placement.remote_offers import RemoteOffers
-from crdtmesh.runtime.records.phases import Phase, TimedTask
-from crdtmesh.runtime.records.records import Activation
 from crdtmesh.runtime.routing.lifecycle import Lifecycle
 from crdtmesh.runtime.routing.peer_requests import PeerRequests, Received, Request, RequestKind, Response
 from crdtmesh.runtime.routing.peers import MS_NS

@@ -20,7 +20,7 @@ from crdtmesh.runtime.durable.jobs.index import JobIndex
 from crdtmesh.runtime.durable.jobs.records import job_in
 from crdtmesh.runtime.durable.tasks.finished_tasks import FinishedTasks
 from crdtmesh.runtime.kernel.kernel import Kernel
-from crdtmesh.runtime.records.phases import TimedTask
+from crdtmesh.runtime.model.phases import TimedTask
 from crdtmesh.runtime.state.ancestry import ancestry_in
 from crdtmesh.runtime.topics.message_blocks import MESSAGES_MAX, head_of, message_key
 from crdtmesh.runtime.turns.deduplication import site_work

@@ -112,7 +112,7 @@ class Queue(NamedTuple):
     is_per_node: bool = False
 
 
-class _Record(NamedTuple):
+class _QueueOwner(NamedTuple):
     """The value of the register that names a queue's owner.
 
     `epoch` increases with each write, so that compare-and-set never mistakes a newer value for an older one.
@@ -136,7 +136,7 @@ class _Holding:
 
     __slots__ = ("catch_up", "catch_up_ns", "record", "since_ms", "unwanted_ns")
 
-    def __init__(self, record: _Record, catch_up: int, now_ns: int, since_ms: int) -> None:
+    def __init__(self, record: _QueueOwner, catch_up: int, now_ns: int, since_ms: int) -> None:
         self.record = record
         self.since_ms = since_ms
         self.catch_up = catch_up
@@ -371,16 +371,16 @@ class Ownership:
         preferred = tuple([node for node in gateways if not self._liveness.is_minority(node)])
         return preferred if preferred or self._can_run(actor) else tuple(gateways)
 
-    def _record(self, name: str) -> _Record | None:
+    def _record(self, name: str) -> _QueueOwner | None:
         match current(self._kernel.replica.read(_register(name)))[0]:
             case (str(owner), str(previous), int(epoch)):
-                return _Record(owner, previous, epoch)
+                return _QueueOwner(owner, previous, epoch)
         return None
 
     def _wrote_recently(self, name: str) -> bool:
         return name in self._written and self._kernel.now_ns < self._written[name][0] + WRITE_PAUSE_NS
 
-    def _write(self, name: str, before: _Record | None, owner: str, previous: str) -> None:
+    def _write(self, name: str, before: _QueueOwner | None, owner: str, previous: str) -> None:
         """Sets a queue's owner by compare-and-set.
 
         If the new owner is this node, it holds the queue once a majority has confirmed the write. For `WRITE_PAUSE_NS`
@@ -388,7 +388,7 @@ class Ownership:
         """
         if self._wrote_recently(name) and self._written[name][1]:
             return
-        after = _Record(owner, previous, 1 if before is None else before.epoch + 1)
+        after = _QueueOwner(owner, previous, 1 if before is None else before.epoch + 1)
 
         def done(answer: CallFailure | str) -> None:
             self._writing.discard(name)

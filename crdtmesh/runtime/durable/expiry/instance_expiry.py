@@ -59,8 +59,8 @@ from crdtmesh.runtime.durable.schedules.timer_registry import registered_actor
 from crdtmesh.runtime.errors import RuntimeRefusal
 from crdtmesh.runtime.hosts.hosts import longest_ttl_ms
 from crdtmesh.runtime.kernel.kernel import Kernel
-from crdtmesh.runtime.records.phases import TimedTask
-from crdtmesh.runtime.records.records import Activation
+from crdtmesh.runtime.model.objects import Activation
+from crdtmesh.runtime.model.phases import TimedTask
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.stopped_expiries import StoppedExpiries
 from crdtmesh.runtime.registry.template_ttls import declared_ttls

@@ -20,14 +20,14 @@ from typing import Final
 
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.state.entries.named_rows import RowBatch
+from crdtmesh.replication.state.entries.named_entries import PackedBatch
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import MESH_SYSTEM, OPAQUE_TYPE
 from crdtmesh.runtime.durable.schedules.cron_progress import CRON_MARK, actor_of
 from crdtmesh.runtime.durable.schedules.cron_schedules import CronSchedules, is_cron
 from crdtmesh.runtime.durable.schedules.timer_registry import registered_actor
 from crdtmesh.runtime.kernel.kernel import Kernel
-from crdtmesh.runtime.records.phases import TimedTask
+from crdtmesh.runtime.model.phases import TimedTask
 from crdtmesh.runtime.registry.instances import Instances
 
 DELAY_NS: Final = 5_000_000_000
@@ -75,7 +75,7 @@ class InstanceRepairs:
         elif self._crons.has_declared(timed) and self._lacks_timers(timed):
             self._suspect(timed)
 
-    def wanted_rows(self, batch: RowBatch) -> list[bytes]:
+    def wanted_rows(self, batch: PackedBatch) -> list[bytes]:
         """Returns the transferred records for `changed`: those with concurrent writes."""
         return batch.with_several_dots() if batch.system == MESH_SYSTEM else []
 

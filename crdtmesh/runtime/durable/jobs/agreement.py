@@ -19,9 +19,10 @@ from crdtmesh.replication.levels import MAJORITY
 from crdtmesh.replication.outputs import Committed, ReadAt, TicketEvent
 from crdtmesh.replication.quorum.lease.lease import LeaseState
 from crdtmesh.runtime.durable.jobs import records
+from crdtmesh.runtime.durable.jobs.cache import JobVersions
 from crdtmesh.runtime.durable.jobs.failover import Failover
 from crdtmesh.runtime.durable.jobs.records import FAILOVER, Job, Run
-from crdtmesh.runtime.durable.jobs.store import JobStore, Record
+from crdtmesh.runtime.durable.jobs.store import JobStore
 from crdtmesh.runtime.kernel.kernel import Kernel
 from crdtmesh.runtime.messages import CallFailure
 
@@ -108,7 +109,7 @@ class JobAgreement:
         self._cancellations.pop(job, None)
         self._queued.pop(job, None)
 
-    def propose(self, record: Record, job: Job) -> None:
+    def propose(self, record: JobVersions, job: Job) -> None:
         """Stores the outcome of an attempt that ran here; `job` is the job with its `ending` set.
 
         The outcome is final at once if no other node can end the job, or if the only other voter is unreachable.
@@ -124,7 +125,7 @@ class JobAgreement:
         else:
             self._write_and_confirm(record, job)
 
-    def settle(self, record: Record) -> None:
+    def settle(self, record: JobVersions) -> None:
         """Takes the next step to end a job that has a proposed outcome, or that this node is cancelling."""
         job = record.job
         ended = job if job.ending is not None else job._replace(ending=self.cancellation(job))
@@ -188,7 +189,7 @@ class JobAgreement:
                 now_ns=self._kernel.now_ns,
             )
 
-    def _next_version(self, record: Record) -> Job | None:
+    def _next_version(self, record: JobVersions) -> Job | None:
         """Returns the job as this node would write it under a new ballot: ended, claimed or taken over.
 
         Returns None if this node has no reason to change the job, or is not allowed to.
@@ -227,7 +228,7 @@ class JobAgreement:
             return
         self._review_after(done.job, RETRY_NS)
 
-    def _confirmed(self, record: Record, written: Job) -> bool:
+    def _confirmed(self, record: JobVersions, written: Job) -> bool:
         """Handles a majority's confirmation of `written`: makes the job's outcome final, or lets its owner start it.
 
         Returns False if the job has changed meanwhile, so that the write no longer matters.
@@ -243,7 +244,7 @@ class JobAgreement:
         self._store.write(record, job._replace(is_claimed=True))
         return True
 
-    def _write_and_confirm(self, record: Record, job: Job) -> None:
+    def _write_and_confirm(self, record: JobVersions, job: Job) -> None:
         event, key = self._store.write(record, job), records.key_of(job.id)
         if event is None:
             return
@@ -265,5 +266,5 @@ class JobAgreement:
         return ticket
 
 
-def _highest_ballot(record: Record) -> Ballot:
+def _highest_ballot(record: JobVersions) -> Ballot:
     return max(each.ballot or NO_BALLOT for each in record.versions)

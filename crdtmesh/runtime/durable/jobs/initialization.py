@@ -8,8 +8,8 @@ activation of the actor, which starts with `init`. Actors without an `init` acti
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.durable.jobs.records import Kind
 from crdtmesh.runtime.kernel.kernel import Kernel
-from crdtmesh.runtime.records.phases import TurnKind, TurnPhase
-from crdtmesh.runtime.records.records import Host, Turn
+from crdtmesh.runtime.model.objects import Host, Turn
+from crdtmesh.runtime.model.phases import TurnKind, TurnPhase
 from crdtmesh.runtime.routing.lifecycle import Lifecycle
 
 

@@ -18,7 +18,7 @@ from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.kernel.kernel import Kernel
 from crdtmesh.runtime.liveness.liveness import Liveness
 from crdtmesh.runtime.messages import CallFailure, HostId
-from crdtmesh.runtime.records.records import Host
+from crdtmesh.runtime.model.objects import Host
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.undeclared import UNKNOWN_ACTOR_NS
 from crdtmesh.runtime.routing.peers import PeerCalls

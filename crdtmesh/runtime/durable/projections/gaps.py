@@ -107,9 +107,20 @@ def _id(following: ProjectionSource, source: str, life: int, cause: str) -> str:
     return blake2b("\0".join(names).encode(), digest_size=6).hexdigest()
 
 
-def _gap_of(kept: Any) -> Gap | None:
-    is_gap = isinstance(kept, list | tuple) and [*map(type, kept)] == [str, str, str, str, int, int, int, int, str, int]
-    return Gap(*kept) if is_gap else None
+def _gap_of(stored: Any) -> Gap | None:
+    is_gap = isinstance(stored, list | tuple) and [*map(type, stored)] == [
+        str,
+        str,
+        str,
+        str,
+        int,
+        int,
+        int,
+        int,
+        str,
+        int,
+    ]
+    return Gap(*stored) if is_gap else None
 
 
 class Gaps:
@@ -132,8 +143,8 @@ class Gaps:
         if not key.key.endswith(GAPS_MARK):
             return
         entry = self._replica.read(key)
-        kept = None if entry is None else entry.value()
-        items = sorted(kept.items()) if isinstance(kept, Mapping) else []
+        stored = None if entry is None else entry.value()
+        items = sorted(stored.items()) if isinstance(stored, Mapping) else []
         self.by_actor[owner_of(key)] = {name: gap for name, each in items if (gap := _gap_of(each)) is not None}
 
     def events_lost(self, lost: EventsLost, now_ns: int = 0) -> None:

@@ -1,7 +1,7 @@
 """The events that are on their way to one projection, and the order in which they are sent.
 
 A *batch* is a page of one source's events for one handler. It waits for a majority to confirm the events, and is then
-*ready*. The ready batches are sent event by event, as the projection's window allows (`records.event_window`).
+*ready*. The ready batches are sent event by event, as the projection's window allows (`model.event_window`).
 """
 
 from collections import OrderedDict, deque
@@ -10,12 +10,12 @@ from typing import Final, NamedTuple
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.durable.projections.tracks import ProjectionSource
 from crdtmesh.runtime.messages import CallFailure
-from crdtmesh.runtime.records.event_window import SIZE_MIN, EventWindow
-from crdtmesh.runtime.records.phases import TurnPhase
-from crdtmesh.runtime.records.records import Activation, Turn
+from crdtmesh.runtime.model.event_window import SIZE_MIN, EventWindow
+from crdtmesh.runtime.model.objects import Activation, Turn
+from crdtmesh.runtime.model.phases import TurnPhase
 from crdtmesh.runtime.state.history.events import Event
 from crdtmesh.runtime.state.history.offsets import INSIDE_MAX, EventDelivery
-from crdtmesh.runtime.state.history.rows import RowLog
+from crdtmesh.runtime.state.history.view_rows import ViewRowLog
 
 # The fewest events in a full page. Each page may cost two requests to a majority.
 _PAGE_MIN: Final = 32
@@ -108,7 +108,7 @@ class Lane:
             share = max(share, _window_size(activation))
         return min(max(share, _PAGE_MIN), self._limit)
 
-    def limit_rows(self, rows: RowLog | None) -> None:
+    def limit_rows(self, rows: ViewRowLog | None) -> None:
         """Limits the unconfirmed events of a projection with views, by the size of its latest row."""
         if rows is not None and rows.pending:
             fitting = _ROWS_BYTES_MAX // (1 + len(rows.pending[-1].data))

@@ -12,7 +12,7 @@ from typing import Final
 from crdtmesh.replication.hidden.kind import SEPARATOR
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
-from crdtmesh.replication.state.entries.named_rows import RowBatch
+from crdtmesh.replication.state.entries.named_entries import PackedBatch
 from crdtmesh.runtime.address import ActorAddress, address_of
 from crdtmesh.runtime.definition import OPAQUE_TYPE, Follow
 from crdtmesh.runtime.durable.projections.lag import Unapplied, position_of
@@ -161,7 +161,7 @@ class LagMeter:
                 if (backlog := self._backlogs.get(following)) is not None:
                     backlog.marked[source] = None
 
-    def wanted_rows(self, batch: RowBatch) -> list[bytes]:
+    def wanted_rows(self, batch: PackedBatch) -> list[bytes]:
         """Returns the transferred rows for `changed`: all states, while a projection is measured."""
         return batch.all_if(batch.type_name == OPAQUE_TYPE and bool(self._backlogs))
 

@@ -68,8 +68,8 @@ from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.events import OneWayCallFailed
 from crdtmesh.runtime.kernel.kernel import Kernel
 from crdtmesh.runtime.messages import NOOP_URL, ONE_WAY_TIMEOUT_MS, CallExtra, CallFailure
-from crdtmesh.runtime.records.event_window import SIZE_MAX
-from crdtmesh.runtime.records.records import Activation
+from crdtmesh.runtime.model.event_window import SIZE_MAX
+from crdtmesh.runtime.model.objects import Activation
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.state.history.blocks import BLOCK
 from crdtmesh.runtime.state.history.events import Event

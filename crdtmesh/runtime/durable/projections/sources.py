@@ -18,7 +18,7 @@ from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.hidden.kind import SEPARATOR
 from crdtmesh.replication.levels import MAJORITY
 from crdtmesh.replication.outputs import EntryKey, EventRun
-from crdtmesh.replication.state.entries.named_rows import RowBatch
+from crdtmesh.replication.state.entries.named_entries import PackedBatch
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import MESH_SYSTEM, OPAQUE_TYPE, ActorDefinition, Follow
 from crdtmesh.runtime.durable.calls.scheduled_calls import ScheduledCalls
@@ -216,7 +216,7 @@ class ProjectionSources:
             return True
         return is_reset
 
-    def wanted_rows(self, batch: RowBatch) -> list[bytes]:
+    def wanted_rows(self, batch: PackedBatch) -> list[bytes]:
         """Returns the transferred rows for `changed`: all states, if this node runs a projection."""
         return batch.all_if(batch.type_name == OPAQUE_TYPE and bool(self.owned))
 

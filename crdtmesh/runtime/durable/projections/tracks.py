@@ -133,9 +133,9 @@ class Track(NamedTuple):
         return Track(follow, handler.events, tuple(names[:_NAMES_MAX]), True, self.adopted_ms)
 
 
-def _track_of(kept: Any) -> Track | None:
+def _track_of(stored: Any) -> Track | None:
     try:
-        action, source, from_start, routes, since_ms, name, events, earlier, is_active, adopted_ms = kept
+        action, source, from_start, routes, since_ms, name, events, earlier, is_active, adopted_ms = stored
         pairs = tuple([(str(called), str(target)) for called, target in routes])
         follow = Follow(str(action), str(source), bool(from_start), pairs, int(since_ms), str(name))
         return Track(follow, tuple(map(str, events)), tuple(map(str, earlier)), bool(is_active), int(adopted_ms))
@@ -156,8 +156,8 @@ class Tracks:
     def read(self, actor: ActorAddress) -> list[Track]:
         """Reads the stored identities of a projection's handlers from the replica, and updates the index."""
         entry = self._replica.read(tracks_key(actor))
-        kept = None if entry is None else entry.value()
-        found = [_track_of(kept[name]) for name in sorted(kept)] if isinstance(kept, Mapping) else []
+        stored = None if entry is None else entry.value()
+        found = [_track_of(stored[name]) for name in sorted(stored)] if isinstance(stored, Mapping) else []
         tracks = [track for track in found if track is not None]
         if tracks != self._stored.get(actor, []):
             self._stored[actor] = tracks

@@ -3,14 +3,14 @@
 from collections.abc import Callable, Mapping
 
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.state.entries.named_rows import RowBatch
+from crdtmesh.replication.state.entries.named_entries import PackedBatch
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.durable.projections.tracks import state_of
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.kernel.kernel import Kernel
-from crdtmesh.runtime.records.phases import TurnKind, TurnPhase
-from crdtmesh.runtime.records.records import CallTuple, Turn
-from crdtmesh.runtime.state.history.rows import ViewTable
+from crdtmesh.runtime.model.objects import CallTuple, Turn
+from crdtmesh.runtime.model.phases import TurnKind, TurnPhase
+from crdtmesh.runtime.state.history.view_rows import ViewTable
 from crdtmesh.runtime.state.linearizable_registers import live_lineage
 from crdtmesh.runtime.turns.replies.replies import Replies
 
@@ -39,7 +39,7 @@ class ViewCalls:
         if self._kernel.view_tables:
             self.on_change(key)
 
-    def wanted_rows(self, batch: RowBatch) -> list[bytes]:
+    def wanted_rows(self, batch: PackedBatch) -> list[bytes]:
         """Returns the transferred rows for `changed`: all, while a view has tables."""
         return batch.all_if(bool(self._kernel.view_tables))
 

@@ -21,7 +21,7 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.hidden import mesh_kinds
 from crdtmesh.runtime.kernel.kernel import Kernel
-from crdtmesh.runtime.records.phases import TimedTask
+from crdtmesh.runtime.model.phases import TimedTask
 
 AGE_MS_MAX: Final = 30 * 24 * 3_600_000
 """How long a parting keeps a record at most."""

@@ -31,7 +31,7 @@ from crdtmesh.replication.update import Part
 from crdtmesh.runtime.durable.tasks.absences import AGE_MS_MAX, MARGIN_MS, Absences
 from crdtmesh.runtime.durable.tasks.task import TIME_MS_MAX, ScheduledCall
 from crdtmesh.runtime.kernel.kernel import Kernel
-from crdtmesh.runtime.records.phases import TimedTask
+from crdtmesh.runtime.model.phases import TimedTask
 from crdtmesh.runtime.state.ancestry import PIN_BYTES, SIZE_BYTES, TIME_BYTES, Ancestry, ancestry_in, decoded
 from crdtmesh.runtime.turns.deduplication.task_pins import pin_of
 

@@ -8,8 +8,8 @@ from collections import OrderedDict
 
 from crdtmesh.common.pacing import LOADS_MAX
 from crdtmesh.runtime.durable.tasks.task import TaskList
-from crdtmesh.runtime.records.phases import Phase
-from crdtmesh.runtime.records.records import Activation, Turn
+from crdtmesh.runtime.model.objects import Activation, Turn
+from crdtmesh.runtime.model.phases import Phase
 
 
 class LoadWindow:

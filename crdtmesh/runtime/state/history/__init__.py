@@ -5,5 +5,5 @@ in the same value as the state that its turn produced, so the event and the stat
 that take effect have the same generation and sequence number.
 
 Read `tail` first: it holds the latest events. `recording` creates events, `archiving` moves them to `blocks` once a
-majority has confirmed them, and `reading` reads from both. `offsets` and `rows` use the same scheme for projections.
+majority has confirmed them, and `reading` reads from both. `offsets` and `view_rows` do the same for projections.
 """

@@ -104,15 +104,15 @@ def packed(encoded: bytes) -> bytes:
         return b""
 
 
-def unpacked(kept: object, last: int = BLOCK, most: int = BLOCK) -> list[Event]:
+def unpacked(stored: object, last: int = BLOCK, most: int = BLOCK) -> list[Event]:
     """Decompresses a block of events. Returns up to `most` events, starting `last` events before the block's end.
 
     Returns an empty list if the block is malformed, or has fewer than `last` events because its history was truncated.
     """
-    if not isinstance(kept, bytes):
+    if not isinstance(stored, bytes):
         return []
     try:
-        whole = values.decode(zlib.decompressobj().decompress(kept, _UNPACKED_BYTES_MAX))
+        whole = values.decode(zlib.decompressobj().decompress(stored, _UNPACKED_BYTES_MAX))
         if isinstance(whole, tuple) and whole and isinstance(whole[0], tuple) and len(whole[0]) >= last:
             first = len(whole[0]) - last
             found = islice(zip(accumulate(whole[0]), *whole[1:], strict=True), first, first + most)
@@ -125,7 +125,7 @@ def unpacked(kept: object, last: int = BLOCK, most: int = BLOCK) -> list[Event]:
 def numbered(entry: EntryView | None) -> dict[int, PlainValue]:
     """Returns the value of a map entry whose keys are decimal numbers, as a dict with integer keys."""
     held = None if entry is None else entry.value()
-    return {int(name): kept for name, kept in held.items() if name.isdecimal()} if isinstance(held, Mapping) else {}
+    return {int(name): stored for name, stored in held.items() if name.isdecimal()} if isinstance(held, Mapping) else {}
 
 
 def _compressed(part: bytes) -> bytes:
@@ -134,14 +134,14 @@ def _compressed(part: bytes) -> bytes:
     return found.compress(part) + found.flush()
 
 
-def part_of(kept: object) -> bytes:
+def part_of(stored: object) -> bytes:
     """Decompresses one stored part (`PART` encoded events). Parts that earlier versions wrote are not compressed."""
-    if not isinstance(kept, bytes):
+    if not isinstance(stored, bytes):
         return b""
     try:
-        if not kept.startswith(_COMPRESSED):
-            return kept
-        return zlib.decompressobj(zdict=_WORDS).decompress(kept, _UNPACKED_BYTES_MAX)
+        if not stored.startswith(_COMPRESSED):
+            return stored
+        return zlib.decompressobj(zdict=_WORDS).decompress(stored, _UNPACKED_BYTES_MAX)
     except zlib.error:
         return b""
 
@@ -157,7 +157,7 @@ def archive_changes(
     Args:
         entry: the open block.
     """
-    held = {number: kept for number, kept in numbered(entry).items() if isinstance(kept, bytes)}
+    held = {number: stored for number, stored in numbered(entry).items() if isinstance(stored, bytes)}
     new = {number: _compressed(part) for number, part in parts}
     waiting = {**held, **new}
     own: list[Part] = []
@@ -176,7 +176,7 @@ def archive_changes(
                 copied_bytes += 0 if number in new else len(held[number])
                 own.append((part_key(state, tail.life, number), [Operation("set", (waiting.pop(number),))]))
     changes = [Operation("remove", (str(number),)) for number in sorted(held) if number not in waiting]
-    changes += [Operation("put", (str(number), kept)) for number, kept in new.items() if number in waiting]
+    changes += [Operation("put", (str(number), stored)) for number, stored in new.items() if number in waiting]
     return [(open_key(state, tail.life), changes), *own] if changes else own
 
 

@@ -205,7 +205,7 @@ class OffsetProgress:
         life: the generation of the offsets.
         confirmed: notes up to this number are in a value that a majority has confirmed.
         copied: notes up to this number have been written to entries of their own.
-        kept: notes up to this number are in entries of their own at a majority.
+        secured: notes up to this number are in entries of their own at a majority.
         latest: the note numbers that the activation's latest write covers.
     """
 
@@ -213,7 +213,7 @@ class OffsetProgress:
 
     def __init__(self, life: int) -> None:
         self.life = life
-        self.confirmed = self.copied = self.kept = 0
+        self.confirmed = self.copied = self.secured = 0
         self.latest = self._previous = UnconfirmedOffsets(self, 0, 0, 0)
 
     def step(self, state: EntryKey, places: bytes) -> tuple[bytes, Sequence[Part]]:
@@ -225,7 +225,7 @@ class OffsetProgress:
         parts: list[Part] = []
         copied_before = self.copied
         if len(places) > _HEAD.size + INSIDE_MAX * _NOTE.size:
-            places = self._without_kept(places)
+            places = self._without_secured(places)
             for source, life, offset, number in self._oldest(places):
                 parts.append((offset_key(state, places, source, life), [Operation("set", (offset,))]))
                 self.copied = number
@@ -236,11 +236,11 @@ class OffsetProgress:
         """Forgets the write that `step` prepared, because it was refused."""
         self.latest = self._previous
 
-    def _without_kept(self, places: bytes) -> bytes:
+    def _without_secured(self, places: bytes) -> bytes:
         """Drops from a projection's embedded offsets each offset whose separate entry has reached a majority."""
         life, left_out = _HEAD.unpack_from(places)
         at = _HEAD.size
-        while at < len(places) and (number := _NOTE.unpack_from(places, at)[3]) <= self.kept:
+        while at < len(places) and (number := _NOTE.unpack_from(places, at)[3]) <= self.secured:
             at, left_out = at + _NOTE.size, number
         return _HEAD.pack(life, left_out) + places[at:]
 
@@ -277,8 +277,8 @@ class UnconfirmedOffsets(NamedTuple):
         """Records that a majority has confirmed the write. That says nothing about the copies of earlier writes."""
         progress = self.progress
         progress.confirmed = max(progress.confirmed, self.last)
-        if self.copied_before <= progress.kept:
-            progress.kept = max(progress.kept, self.copied)
-            progress.copied = max(progress.copied, progress.kept)
+        if self.copied_before <= progress.secured:
+            progress.secured = max(progress.secured, self.copied)
+            progress.copied = max(progress.copied, progress.secured)
         else:  # an earlier copy may be lost, so write it again
-            progress.copied = progress.kept
+            progress.copied = progress.secured

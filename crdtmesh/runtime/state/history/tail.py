@@ -86,26 +86,26 @@ class Tail(NamedTuple):
 
     def encoded(self) -> bytes:
         """Returns the stored form."""
-        kept = _HEAD.pack(self.life, self.begin, self.last)
+        stored = _HEAD.pack(self.life, self.begin, self.last)
         for part in self.parts:
-            kept += _LENGTH.pack(len(part)) + part
-        return kept
+            stored += _LENGTH.pack(len(part)) + part
+        return stored
 
 
 NO_EVENTS: Final = Tail()
 """The latest events (`Tail`) of an actor that has no history, or no events yet."""
 
 
-def tail_of(kept: object) -> Tail:
+def tail_of(stored: object) -> Tail:
     """Parses the latest events that are embedded in an actor's state. Returns NO_EVENTS if the data is malformed."""
-    if not isinstance(kept, bytes) or len(kept) < _HEAD.size:
+    if not isinstance(stored, bytes) or len(stored) < _HEAD.size:
         return NO_EVENTS
-    life, begin, last = _HEAD.unpack_from(kept)
+    life, begin, last = _HEAD.unpack_from(stored)
     parts: list[bytes] = []
     place = _HEAD.size
-    while place + _LENGTH.size <= len(kept):
-        (length,) = _LENGTH.unpack_from(kept, place)
+    while place + _LENGTH.size <= len(stored):
+        (length,) = _LENGTH.unpack_from(stored, place)
         place += _LENGTH.size
-        parts.append(kept[place : place + length])
+        parts.append(stored[place : place + length])
         place += length
     return Tail(life, begin, last, tuple(parts)) if parts or not last % PART or last == begin else NO_EVENTS

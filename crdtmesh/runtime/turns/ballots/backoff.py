@@ -9,8 +9,8 @@ from hashlib import blake2b
 from heapq import heappop, heappush
 from typing import Final
 
-from crdtmesh.runtime.records.phases import TimedTask
-from crdtmesh.runtime.records.records import Activation
+from crdtmesh.runtime.model.objects import Activation
+from crdtmesh.runtime.model.phases import TimedTask
 from gossip.timers import Timers
 
 # The backoff's upper bound before any doubling. It is about the time that a rival needs to get a ballot and write: two

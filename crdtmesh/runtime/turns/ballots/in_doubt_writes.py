@@ -37,13 +37,13 @@ from typing import Final
 from crdtmesh.replication.agreement.ballots import Ballot, ballot_of
 from crdtmesh.replication.levels import MAJORITY
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.state.entries.named_rows import RowBatch
+from crdtmesh.replication.state.entries.named_entries import PackedBatch
 from crdtmesh.runtime.address import ActorAddress, state_key
 from crdtmesh.runtime.definition import OPAQUE_TYPE
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.kernel.kernel import Kernel
-from crdtmesh.runtime.records.phases import TimedTask, TurnKind
-from crdtmesh.runtime.records.records import Activation, Turn
+from crdtmesh.runtime.model.objects import Activation, Turn
+from crdtmesh.runtime.model.phases import TimedTask, TurnKind
 from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.state_lineage import Lineage
 from crdtmesh.runtime.turns.deduplication.deduplication import RUN
@@ -138,7 +138,7 @@ class InDoubtWrites:
         if key in self._turns:
             self._ask(key, now_ns)
 
-    def wanted_rows(self, batch: RowBatch) -> list[bytes]:
+    def wanted_rows(self, batch: PackedBatch) -> list[bytes]:
         """Returns the transferred rows for `changed`: all states, while a write is in doubt."""
         return batch.all_if(batch.type_name == OPAQUE_TYPE and bool(self._turns))
 

@@ -22,8 +22,8 @@ from crdtmesh.runtime.hosts.host_copies import opaque_state
 from crdtmesh.runtime.hosts.hosts import Hosts
 from crdtmesh.runtime.kernel.kernel import Kernel
 from crdtmesh.runtime.messages import NO_PAYLOAD, STATE_CHANGED, STATE_UNCHANGED
-from crdtmesh.runtime.records.phases import TimedTask, TurnPhase
-from crdtmesh.runtime.records.records import Activation, Turn
+from crdtmesh.runtime.model.objects import Activation, Turn
+from crdtmesh.runtime.model.phases import TimedTask, TurnPhase
 from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.counter_shares import COUNTER_TYPE
 from crdtmesh.runtime.state.linearizable_registers import ballot_in
@@ -328,16 +328,16 @@ class StateAccess:
             return False
         superseded_key = key._replace(type_name=opaque.SIBLINGS_TYPE)
         entry = self._replica.read(superseded_key)
-        kept = None if entry is None else entry.value()
+        siblings = None if entry is None else entry.value()
         number = revisions.number_in(turn.argument)
-        state = revisions.find(kept, number)
+        state = revisions.find(siblings, number)
         if state is None:
-            message = f"actor {definition.address}: {revisions.missing(kept, number, definition.revisions_max)}"
+            message = f"actor {definition.address}: {revisions.missing(siblings, number, definition.revisions_max)}"
             self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, message)
             return False
         view = self._replica.snapshot(key, is_linearizable=activation.claim.has_ballot)
         put = [opaque.save_sibling(*loser) for loser in reversed(opaque.losing_siblings(view.store))]
-        put += revisions.keep(kept, opaque_state(definition, view), definition.revisions_max)
+        put += revisions.keep(siblings, opaque_state(definition, view), definition.revisions_max)
         view.close()
         try:
             save_superseded(self._replica, superseded_key, put, wall_ms=wall_ms)

@@ -6,8 +6,8 @@ from typing import NamedTuple
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.quorum.lease.lease import LeaseState
 from crdtmesh.runtime.kernel.kernel import Kernel
-from crdtmesh.runtime.records.phases import TimedTask
-from crdtmesh.runtime.records.records import Activation, Turn
+from crdtmesh.runtime.model.objects import Activation, Turn
+from crdtmesh.runtime.model.phases import TimedTask
 from crdtmesh.runtime.standing.rules import Refresh
 from crdtmesh.runtime.standing.view import CHECK_NS
 

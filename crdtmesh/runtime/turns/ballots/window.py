@@ -6,8 +6,8 @@ A thousand requests at once make a round trip longer than the longest backoff, s
 from collections import deque
 from typing import Final, NamedTuple
 
-from crdtmesh.runtime.records.phases import Phase
-from crdtmesh.runtime.records.records import Activation
+from crdtmesh.runtime.model.objects import Activation
+from crdtmesh.runtime.model.phases import Phase
 
 # A program with up to this many requests in flight never waits for the window.
 _SIZE_MIN: Final = 64

@@ -26,8 +26,8 @@ from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.kernel.kernel import Kernel
 from crdtmesh.runtime.messages import CallExtra, CallFailure, not_applied
+from crdtmesh.runtime.model.objects import Turn
 from crdtmesh.runtime.origins import Origin, route_id_source
-from crdtmesh.runtime.records.records import Turn
 from crdtmesh.runtime.turns.deduplication.task_pins import StoredWork
 
 # How long another node may go on ignoring a field, until it has received the end or has noticed a lost link.

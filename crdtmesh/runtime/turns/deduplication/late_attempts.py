@@ -14,7 +14,7 @@ have kept their lease are not checked, because their calls often reach a node be
 
 from crdtmesh.common.work_tags import WorkTag
 from crdtmesh.runtime.kernel.kernel import Kernel
-from crdtmesh.runtime.records.records import Turn
+from crdtmesh.runtime.model.objects import Turn
 from crdtmesh.runtime.turns.deduplication.task_pins import StoredWork
 
 

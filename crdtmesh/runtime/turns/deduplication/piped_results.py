@@ -20,9 +20,9 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.entries.operation_ids import Answer
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.kernel.kernel import Kernel
+from crdtmesh.runtime.model.objects import Turn
+from crdtmesh.runtime.model.phases import TimedTask
 from crdtmesh.runtime.origins import Origin
-from crdtmesh.runtime.records.phases import TimedTask
-from crdtmesh.runtime.records.records import Turn
 from crdtmesh.runtime.state.durable_calls import turn_name
 from crdtmesh.runtime.turns.deduplication.retry_records import next_stamp
 from crdtmesh.runtime.turns.deduplication.task_pins import StoredWork

@@ -15,10 +15,10 @@ from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.state.entries.operation_ids import PENDING_ROUTE
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import CallFailure, not_applied
-from crdtmesh.runtime.records.records import Turn
+from crdtmesh.runtime.model.objects import Turn
 from crdtmesh.runtime.refusals import is_rights_unreachable, refusal_value, refused
 from crdtmesh.runtime.state import receipts
-from crdtmesh.runtime.state.receipts import Attempt, Record
+from crdtmesh.runtime.state.receipts import Attempt, ReceiptsOfSite
 
 _FORGOTTEN: Final = mesh_kinds.FORGOTTEN_SITES.key()
 
@@ -34,7 +34,7 @@ class SiteCall(NamedTuple):
 
     site: str
     attempt: Attempt
-    record: Record
+    record: ReceiptsOfSite
     is_crowded: bool
 
     @property
@@ -126,6 +126,6 @@ def policy_in(failure: CallFailure) -> RetryPolicy | None:
         return None
 
 
-def listing_in(failure: CallFailure) -> Record | None:
+def listing_in(failure: CallFailure) -> ReceiptsOfSite | None:
     """Returns the mark and the receipts of a `SiteCall.refusal`; None for any other failure."""
     return receipts.parse_listing(refusal_value(failure, _UNCONFIRMED, "listing"))

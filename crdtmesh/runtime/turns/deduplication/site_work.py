@@ -4,7 +4,7 @@ Only the sender stores such a call, so the receiver records when it begins and e
 
 1. A call becomes *open* before its first nested call, route or stateless effect, whose ids are then held for it.
 2. It becomes *done* when it succeeds. Its holds end, and a retry, whose reply was lost, succeeds without running.
-3. Its record is removed when the site confirms the call (`state.receipts`), or `KEPT_MS` after its last attempt.
+3. Its record is removed when the site confirms the call (`state.receipts`), or `RETAINED_MS` after its last attempt.
 
 A call that only writes an opaque state needs no record, because its receipt is written with that state. The records of
 one site and one actor or template are the elements of a hidden set.
@@ -32,7 +32,7 @@ from crdtmesh.replication.state.entries.operation_ids import HOLDS_MAX, OVERDUE_
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import declared_as
 from crdtmesh.runtime.kernel.kernel import Kernel
-from crdtmesh.runtime.records.records import Turn
+from crdtmesh.runtime.model.objects import Turn
 from crdtmesh.runtime.state.ancestry import UNKNOWN_BIRTH_MS
 from crdtmesh.runtime.state.history.offsets import delivery_in
 from crdtmesh.runtime.state.receipts import CALL_CHARS, parse_attempt, receipts_in
@@ -40,7 +40,7 @@ from crdtmesh.runtime.state.receipts import CALL_CHARS, parse_attempt, receipts_
 MARK: Final = companion_kinds.SITE_WORK.mark
 TYPE: Final = companion_kinds.SITE_WORK.type_name
 
-KEPT_MS: Final = OVERDUE_MS_MAX + 24 * 3_600_000
+RETAINED_MS: Final = OVERDUE_MS_MAX + 24 * 3_600_000
 """How long a record lasts after an attempt. The site may retry its dead letter for a week."""
 
 RECORDS_MAX: Final = HOLDS_MAX
@@ -52,7 +52,7 @@ _RENEWAL_S: Final = 3_600
 _FORMAT: Final = struct.Struct(">8sII?")
 
 
-class _Record(NamedTuple):
+class _BegunCall(NamedTuple):
     """A call's owner, the Unix seconds of its first and latest attempt, and whether it has yet to succeed."""
 
     owner: bytes
@@ -93,14 +93,14 @@ def begin(kernel: Kernel, turn: Turn) -> bool:
     turn.extra = extra._replace(work=extra.work._replace(owner=owner, doubt_ms=doubt_ms, born_ms=UNKNOWN_BIRTH_MS))
     turn.is_site_work = True
     if records and max([record.latest_s for record in records]) + _RENEWAL_S < kernel.agreed_ms // 1_000:
-        _replace(kernel, turn, records, _Record(owner, doubt_ms // 1_000, kernel.agreed_ms // 1_000, True))
+        _replace(kernel, turn, records, _BegunCall(owner, doubt_ms // 1_000, kernel.agreed_ms // 1_000, True))
     return False
 
 
 def begin_nested(kernel: Kernel, turn: Turn) -> None:
     """Gives a turn its owner, if it runs a nested call of a site's stored work, and records that this work is open.
 
-    Nothing confirms such a record, so it lasts for `KEPT_MS` or until it is displaced. Its holds therefore get only
+    Nothing confirms such a record, so it lasts for `RETAINED_MS` or until it is displaced. Its holds therefore get only
     spare room, as a job's do, and a displaced hold refuses nothing.
     """
     extra = turn.extra
@@ -111,14 +111,14 @@ def begin_nested(kernel: Kernel, turn: Turn) -> None:
     turn.extra = extra._replace(metadata=metadata, work=extra.work._replace(owner=owner, born_ms=UNKNOWN_BIRTH_MS))
     records, now_s = _records(kernel, turn, [owner]), kernel.agreed_ms // 1_000
     if all(record.latest_s + _RENEWAL_S < now_s for record in records):
-        _replace(kernel, turn, records, _Record(owner, now_s, now_s, True))
+        _replace(kernel, turn, records, _BegunCall(owner, now_s, now_s, True))
 
 
 def keep_open(kernel: Kernel, turn: Turn) -> None:
     """Records that the call of a turn with `is_site_work` is open, unless it has a record."""
     owner, now_s = turn.work.owner, kernel.agreed_ms // 1_000
     if not _records(kernel, turn, [owner]):
-        _replace(kernel, turn, [], _Record(owner, now_s, now_s, True))
+        _replace(kernel, turn, [], _BegunCall(owner, now_s, now_s, True))
 
 
 def open_event(kernel: Kernel, turn: Turn) -> bytes:
@@ -126,7 +126,7 @@ def open_event(kernel: Kernel, turn: Turn) -> bytes:
     owner, now_s = _event_owner(turn), kernel.agreed_ms // 1_000
     records = _records(kernel, turn, [owner])
     if all(record.latest_s + _RENEWAL_S < now_s for record in records):
-        _replace(kernel, turn, records, _Record(owner, now_s, now_s, True))
+        _replace(kernel, turn, records, _BegunCall(owner, now_s, now_s, True))
     return owner
 
 
@@ -153,10 +153,10 @@ def finish(kernel: Kernel, turn: Turn) -> None:
     confirmed = [] if attempt is None else [_owner(site, receipt) for receipt in attempt.confirmed]
     ended = _records(kernel, turn, [owner, *confirmed])
     is_needed = not has_receipt or any(record.owner == owner for record in ended)
-    _replace(kernel, turn, ended, _Record(owner, now_s, now_s, False) if is_needed else None)
+    _replace(kernel, turn, ended, _BegunCall(owner, now_s, now_s, False) if is_needed else None)
 
 
-def _replace(kernel: Kernel, turn: Turn, removed: list[_Record], added: _Record | None) -> None:
+def _replace(kernel: Kernel, turn: Turn, removed: list[_BegunCall], added: _BegunCall | None) -> None:
     key = _key_of(turn)
     elements = _elements(kernel, key)
     if added is not None and elements and (len(elements) % PRUNE_EVERY == 0 or len(elements) >= RECORDS_MAX):
@@ -165,28 +165,28 @@ def _replace(kernel: Kernel, turn: Turn, removed: list[_Record], added: _Record 
     if added is not None:
         operations.append(Operation("add", (_FORMAT.pack(*added),)))
     if operations:
-        ttl_ms = None if added is None else KEPT_MS  # renewing it takes a second entry's write
+        ttl_ms = None if added is None else RETAINED_MS  # renewing it takes a second entry's write
         with suppress(CrdtError, ReplicationError):  # the call's ids then last for the deduplication window
             kernel.replica.apply(Update(key, operations, ttl_ms=ttl_ms), wall_ms=kernel.wall_ms)
 
 
-def _outdated(elements: Collection[bytes], now_ms: int) -> list[_Record]:
+def _outdated(elements: Collection[bytes], now_ms: int) -> list[_BegunCall]:
     """Returns some records that have expired, or else those that must make room."""
-    records = [_Record(*_FORMAT.unpack(each[-_FORMAT.size :])) for each in elements if len(each) >= _FORMAT.size]
-    outdated = sorted([record for record in records if record.latest_s * 1_000 + KEPT_MS < now_ms])
+    records = [_BegunCall(*_FORMAT.unpack(each[-_FORMAT.size :])) for each in elements if len(each) >= _FORMAT.size]
+    outdated = sorted([record for record in records if record.latest_s * 1_000 + RETAINED_MS < now_ms])
     if not outdated and len(records) >= RECORDS_MAX:
         outdated = sorted(records, key=lambda record: (record.is_open, record.latest_s, record.owner))
     return outdated[: min(PRUNE_EVERY, RECORDS_MAX // 2)]
 
 
-def _records(kernel: Kernel, turn: Turn, owners: Iterable[bytes]) -> list[_Record]:
+def _records(kernel: Kernel, turn: Turn, owners: Iterable[bytes]) -> list[_BegunCall]:
     """Returns the records of these owners. An owner has several if nodes have written them concurrently."""
     joined = b"".join(_elements(kernel, _key_of(turn)))
     found = []
     for owner in owners:
         start = joined.find(owner)
         while 0 <= start <= len(joined) - _FORMAT.size:
-            found.append(_Record(*_FORMAT.unpack_from(joined, start)))
+            found.append(_BegunCall(*_FORMAT.unpack_from(joined, start)))
             start = joined.find(owner, start + _FORMAT.size)
     return found
 

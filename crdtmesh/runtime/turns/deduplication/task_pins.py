@@ -28,7 +28,7 @@ from typing import Final, Protocol
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.kernel.kernel import Kernel
 from crdtmesh.runtime.messages import TaskGuard
-from crdtmesh.runtime.records.records import Activation
+from crdtmesh.runtime.model.objects import Activation
 from crdtmesh.runtime.state.ancestry import ancestry_in
 
 ORPHAN_S: Final = 600
@@ -163,18 +163,18 @@ class TaskPins:
         known, now_s = self._of(state), self._kernel.wall_ms // 1_000
         mark = pins[:_MARK_BYTES] or _NO_MARK
         before = _split(pins)
-        kept = [pin for pin in before if pin[_SECOND_BYTES:] not in known.released] if known.released else before
+        remaining = [pin for pin in before if pin[_SECOND_BYTES:] not in known.released] if known.released else before
         known.released.clear()
         now_ns = self._kernel.now_ns
         is_due = known.swept_ns is None or now_ns >= known.swept_ns + _SWEEP_NS
-        if kept and is_due and self._is_old(kept[0]) and self._kernel.lease.is_whole_for(ORPHAN_S * 10**9):
+        if remaining and is_due and self._is_old(remaining[0]) and self._kernel.lease.is_whole_for(ORPHAN_S * 10**9):
             known.swept_ns = now_ns
-            kept = [pin for pin in kept if not self._is_orphan(pin)]
-        if len(kept) >= PINS_MAX:
-            kept = self._with_room(kept)
-        if len(kept) < len(before):
+            remaining = [pin for pin in remaining if not self._is_orphan(pin)]
+        if len(remaining) >= PINS_MAX:
+            remaining = self._with_room(remaining)
+        if len(remaining) < len(before):
             known.mark = mark = blake2b(stamp, digest_size=_MARK_BYTES).digest()
-        return b"".join([mark, *kept, now_s.to_bytes(_SECOND_BYTES + 1, "big")[1:], guard.pin])
+        return b"".join([mark, *remaining, now_s.to_bytes(_SECOND_BYTES + 1, "big")[1:], guard.pin])
 
     def _has_room(self, known: _Known, pins: bytes) -> bool:
         """Whether a state with `PINS_MAX` pins can drop one. A search that fails is repeated only after a while."""
@@ -187,14 +187,14 @@ class TaskPins:
 
     def _with_room(self, pins: list[bytes]) -> list[bytes]:
         """Displaces pins until one more fits. The pseudo-pin takes the place of the first that was not an orphan."""
-        kept = [pin for pin in pins if not pin.endswith(_DISPLACED)]
+        remaining = [pin for pin in pins if not pin.endswith(_DISPLACED)]
         displaced = [pin for pin in pins if pin.endswith(_DISPLACED)]
-        while kept and len(kept) + len(displaced) >= PINS_MAX:
-            pin = self._displaceable(kept) or kept[0]
-            kept.remove(pin)
+        while remaining and len(remaining) + len(displaced) >= PINS_MAX:
+            pin = self._displaceable(remaining) or remaining[0]
+            remaining.remove(pin)
             if not self._is_orphan(pin):
                 displaced = [max([pin[:_SECOND_BYTES] + _DISPLACED, *displaced])]
-        return [*displaced, *kept]
+        return [*displaced, *remaining]
 
     def _displaceable(self, pins: list[bytes]) -> bytes | None:
         """Returns the oldest pin that is an orphan or a dead letter's, or None."""

@@ -14,8 +14,8 @@ from crdtmesh.runtime.address import ActorAddress, declared_as
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.kernel.kernel import Kernel
 from crdtmesh.runtime.messages import CallFailure
-from crdtmesh.runtime.records.phases import TimedTask
-from crdtmesh.runtime.records.records import Turn
+from crdtmesh.runtime.model.objects import Turn
+from crdtmesh.runtime.model.phases import TimedTask
 from crdtmesh.runtime.refusals import refusal_value, refused
 from crdtmesh.runtime.workflow import RouteCall
 

@@ -16,11 +16,11 @@ from typing import Final
 from crdtmesh.common.call_metadata import STREAM_METADATA
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.kernel.kernel import Kernel
+from crdtmesh.runtime.model.objects import Activation, CallSlots, Host, Turn
+from crdtmesh.runtime.model.phases import TimedTask, TurnKind
+from crdtmesh.runtime.model.queue_times import CALM_NS, CHECK_NS, QueueStats, Shedder, refusal_message
+from crdtmesh.runtime.model.start_window import SIZE_INITIAL, ActionPaces, StartWindow
 from crdtmesh.runtime.origins import Origin
-from crdtmesh.runtime.records.phases import TimedTask, TurnKind
-from crdtmesh.runtime.records.queue_times import CALM_NS, CHECK_NS, QueueStats, Shedder, refusal_message
-from crdtmesh.runtime.records.records import Activation, CallSlots, Host, Turn
-from crdtmesh.runtime.records.start_window import SIZE_INITIAL, ActionPaces, StartWindow
 from crdtmesh.runtime.turns.mailboxes.fair_order import FairOrder
 from crdtmesh.runtime.turns.mailboxes.queue_advice import QueueAdvice
 from crdtmesh.runtime.turns.replies.replies import Replies

@@ -3,7 +3,7 @@
 import heapq
 from collections.abc import Iterator, Mapping
 
-from crdtmesh.runtime.records.records import Turn
+from crdtmesh.runtime.model.objects import Turn
 from gossip.timers import NEVER_NS
 
 

@@ -15,9 +15,9 @@ from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
 from crdtmesh.runtime.messages import CallExtra
+from crdtmesh.runtime.model.event_window import AHEAD_NS, EventWindow
+from crdtmesh.runtime.model.objects import Activation, Turn
 from crdtmesh.runtime.origins import Origin
-from crdtmesh.runtime.records.event_window import AHEAD_NS, EventWindow
-from crdtmesh.runtime.records.records import Activation, Turn
 from crdtmesh.runtime.state.history.generations import pass_of, with_time
 from crdtmesh.runtime.state.history.offsets import delivery_in, generation_of, source_prefix
 from crdtmesh.runtime.state.linearizable_registers import live_lineage

@@ -8,8 +8,8 @@ from collections.abc import Hashable
 from typing import Final, TypeAlias
 
 from crdtmesh.runtime.address import declared_as
-from crdtmesh.runtime.records.phases import TurnPhase
-from crdtmesh.runtime.records.records import Turn
+from crdtmesh.runtime.model.objects import Turn
+from crdtmesh.runtime.model.phases import TurnPhase
 
 _Path: TypeAlias = tuple[Hashable, ...]
 """A call's caller, declared actor and actor. Each prefix names a group of calls."""

@@ -12,7 +12,7 @@ from typing import Final
 from crdtmesh.common.call_metadata import STREAM_METADATA
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import CallFailure, not_applied
-from crdtmesh.runtime.records.records import Host, Turn
+from crdtmesh.runtime.model.objects import Host, Turn
 from crdtmesh.runtime.turns.mailboxes.deadlines import Deadlines
 
 UNCOUNTED_STEPS_MAX: Final = 12_288

@@ -21,9 +21,9 @@ from crdtmesh.common.call_metadata import STREAM_METADATA, WAITING_METADATA
 from crdtmesh.runtime.address import declared_as
 from crdtmesh.runtime.kernel.kernel import Kernel
 from crdtmesh.runtime.messages import CallExtra
+from crdtmesh.runtime.model.objects import Activation, Turn
+from crdtmesh.runtime.model.phases import Phase, TurnKind
 from crdtmesh.runtime.origins import Origin
-from crdtmesh.runtime.records.phases import Phase, TurnKind
-from crdtmesh.runtime.records.records import Activation, Turn
 
 CALLS: Final = ""
 """Stands for the action in the key of `Host.concurrent`, so that calls do not count toward the limit of jobs."""

@@ -8,9 +8,9 @@ from crdtmesh.runtime.definition import ActorDefinition, Kind, StateKind
 from crdtmesh.runtime.events import CallsQueued
 from crdtmesh.runtime.kernel.kernel import Kernel
 from crdtmesh.runtime.messages import ActorOffer
+from crdtmesh.runtime.model.objects import Activation, Turn
+from crdtmesh.runtime.model.phases import TurnKind
 from crdtmesh.runtime.origins import Origin
-from crdtmesh.runtime.records.phases import TurnKind
-from crdtmesh.runtime.records.records import Activation, Turn
 from crdtmesh.runtime.registry.instances import Instances
 
 _LOG_INTERVAL_NS: Final = 60_000_000_000

@@ -4,7 +4,7 @@ from crdtmesh.runtime.address import ActorAddress, declared_as
 from crdtmesh.runtime.definition import StateKind
 from crdtmesh.runtime.events import RateIgnored
 from crdtmesh.runtime.kernel.kernel import Kernel
-from crdtmesh.runtime.records.records import Activation
+from crdtmesh.runtime.model.objects import Activation
 
 
 class RateAdvice:

@@ -9,7 +9,7 @@ from crdtmesh.replication.state.entries.operation_ids import IDS_MARK, IDS_TYPE,
 from crdtmesh.replication.state.journal.journal import JOURNAL_MARK
 from crdtmesh.runtime.address import state_key
 from crdtmesh.runtime.kernel.kernel import Kernel
-from crdtmesh.runtime.records.records import Turn
+from crdtmesh.runtime.model.objects import Turn
 
 
 class OutboxAnchors:

@@ -22,7 +22,7 @@ from crdtmesh.replication.state.entries.operation_ids import NO_ANSWER, NO_JOBS_
 from crdtmesh.replication.update import Part, Update
 from crdtmesh.runtime.hazards import Hazard
 from crdtmesh.runtime.kernel.kernel import Kernel
-from crdtmesh.runtime.records.records import Turn
+from crdtmesh.runtime.model.objects import Turn
 from crdtmesh.runtime.state import applied_ids
 from crdtmesh.runtime.state.ancestry import ancestry_in, is_derived_job
 from crdtmesh.runtime.state.durable_calls import DurableCall, cancelled_by, has_call_id, job_submitted_by, turn_name
@@ -61,7 +61,7 @@ def outline(workflow: Workflow) -> bytes:
             digest.update("\0".join((*effect.actor, effect.action, job, call_id, "")).encode())
             if call_id:
                 digest.update(effect.payload)
-    if workflow.broadcast is not None and workflow.broadcast.is_kept:
+    if workflow.broadcast is not None and workflow.broadcast.is_durable:
         digest.update(f"{workflow.broadcast.channel}\0{workflow.broadcast.action}".encode())
     return digest.digest()
 

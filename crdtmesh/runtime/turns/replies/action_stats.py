@@ -10,8 +10,8 @@ from typing import Final
 from crdtmesh.common.action_counts import BOUNDS_NS, ActionCounts
 from crdtmesh.runtime.definition import ActorDefinition
 from crdtmesh.runtime.errors import ErrorCode
+from crdtmesh.runtime.model.objects import Turn
 from crdtmesh.runtime.origins import QUEUED
-from crdtmesh.runtime.records.records import Turn
 from crdtmesh.runtime.registry.host_names import HostNames
 
 # An action that is called has about 20 series. Some applications declare a named actor for each of their customers, so

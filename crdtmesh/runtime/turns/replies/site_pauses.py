@@ -12,7 +12,7 @@ from crdtmesh.runtime.address import declared_as
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.kernel.pauses import Pauses
 from crdtmesh.runtime.messages import CallFailure, not_applied
-from crdtmesh.runtime.records.records import Turn
+from crdtmesh.runtime.model.objects import Turn
 from crdtmesh.runtime.refusals import refusal_value, refused
 
 _PAUSED: Final = "paused"

@@ -10,8 +10,8 @@ from crdtmesh.common.call_metadata import WAITING_METADATA
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.kernel.kernel import Kernel
 from crdtmesh.runtime.messages import CallFailure
+from crdtmesh.runtime.model.objects import Turn
 from crdtmesh.runtime.origins import ATTEMPTS, Origin
-from crdtmesh.runtime.records.records import Turn
 from crdtmesh.runtime.turns.deduplication.waiting_routes import Wait, as_waiting, is_unreadable
 from crdtmesh.runtime.turns.replies.waiting_turns import waiting_turn
 

@@ -5,8 +5,8 @@ from crdtmesh.common.nested_calls import JOB_TURN_PREFIX
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.kernel.kernel import Kernel
 from crdtmesh.runtime.messages import CallExtra, CallFailure
+from crdtmesh.runtime.model.objects import Turn
 from crdtmesh.runtime.origins import Origin
-from crdtmesh.runtime.records.records import Turn
 from crdtmesh.runtime.refusals import within_limits
 
 

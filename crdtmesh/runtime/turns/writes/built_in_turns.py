@@ -13,8 +13,8 @@ from crdtmesh.replication.replica import Replica
 from crdtmesh.runtime.address import ActorAddress, declared_as
 from crdtmesh.runtime.definition import StateKind
 from crdtmesh.runtime.hosts.host_copies import opaque_state
-from crdtmesh.runtime.records.phases import TurnKind
-from crdtmesh.runtime.records.records import Activation, Turn
+from crdtmesh.runtime.model.objects import Activation, Turn
+from crdtmesh.runtime.model.phases import TurnKind
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.linearizable_registers import is_nothing

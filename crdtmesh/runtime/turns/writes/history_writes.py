@@ -13,8 +13,8 @@ from crdtmesh.crdts.core.values import VALUE_SIZE_BYTES_MAX
 from crdtmesh.runtime.definition import FOLD_ACTION
 from crdtmesh.runtime.kernel.kernel import Kernel
 from crdtmesh.runtime.messages import TurnEffects
-from crdtmesh.runtime.records.phases import TurnKind
-from crdtmesh.runtime.records.records import Activation, Turn
+from crdtmesh.runtime.model.objects import Activation, Turn
+from crdtmesh.runtime.model.phases import TurnKind
 from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.history.archiving import ArchiveProgress, check_interval_ms
 from crdtmesh.runtime.state.history.events import METADATA_SEPARATOR, decoded
@@ -27,7 +27,7 @@ from crdtmesh.runtime.state.history.recording import (
     plain_event,
     recorded,
 )
-from crdtmesh.runtime.state.history.rows import RowLog, find_row, next_row_id, upserted
+from crdtmesh.runtime.state.history.view_rows import ViewRowLog, find_row, next_row_id, upserted
 from crdtmesh.runtime.state.linearizable_registers import is_nothing
 from crdtmesh.runtime.state.opaque_state import OpaqueState
 from crdtmesh.runtime.state.state_lineage import WRITES_MAX, Lineage
@@ -189,7 +189,7 @@ def record_row(
         # A new table needs a higher generation number (`epoch`) than a table that has expired with the state. The
         # ballot's counter is used if it is high enough.
         epoch = max(activation.claim.ballot.counter, 0 if activation.rows is None else activation.rows.epoch + 1)
-        log = RowLog(epoch, table.key_field, 0, before[:2] != definition.initial[:2])
+        log = ViewRowLog(epoch, table.key_field, 0, before[:2] != definition.initial[:2])
     elif log.key_field != table.key_field:
         log = log._replace(is_partial=True)
     value = after.type_url, after.data
@@ -214,9 +214,9 @@ def skip_event(kernel: Kernel, activation: Activation, turn: Turn) -> None:
     """
     assert activation.key is not None
     entry = kernel.replica.written(activation.key)
-    kept = None if entry is None else opaque.current(entry.store)
-    state, lineage = opaque.from_plain(kept), opaque.lineage_of(kept)
-    if entry is None or entry.is_hidden or is_nothing(kept):
+    stored_value = None if entry is None else opaque.current(entry.store)
+    state, lineage = opaque.from_plain(stored_value), opaque.lineage_of(stored_value)
+    if entry is None or entry.is_hidden or is_nothing(stored_value):
         state, lineage = activation.definition.initial, lineage.restarted()
     turn.run = write_state(
         kernel.replica, activation, state, lineage, operation_id=turn.operation_id, wall_ms=kernel.wall_ms

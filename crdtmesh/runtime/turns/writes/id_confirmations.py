@@ -13,7 +13,7 @@ from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.levels import MAJORITY
 from crdtmesh.replication.state.entries.operation_ids import OPERATION_IDS_PER_KEY_MAX
 from crdtmesh.runtime.kernel.kernel import Kernel
-from crdtmesh.runtime.records.records import Activation
+from crdtmesh.runtime.model.objects import Activation
 from crdtmesh.runtime.state.id_moves import IdMoves
 from crdtmesh.runtime.turns.deduplication.deduplication import latest_lineage
 from crdtmesh.runtime.turns.writes.ballot_writes import rewrite

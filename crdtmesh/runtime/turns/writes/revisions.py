@@ -19,12 +19,12 @@ NUMBER_DIGITS_MAX: Final = 20
 _PREFIX: Final = "revision "
 
 
-def keep(kept: Any, state: OpaqueState, most: int) -> list[Operation]:
+def keep(siblings: Any, state: OpaqueState, most: int) -> list[Operation]:
     """Returns the operations that save a state as a new revision, and remove all but the latest `most` revisions.
 
-    `kept` is the current value of the map that stores the revisions.
+    `siblings` is the current value of the map that stores the revisions.
     """
-    numbers = _numbers(kept)
+    numbers = _numbers(siblings)
     put = Operation("put", (f"{_PREFIX}{max(numbers, default=0) + 1}", opaque.to_plain(state)))
     surplus = max(0, len(numbers) + 1 - most)
     return [put, *(Operation("remove", (f"{_PREFIX}{number}",)) for number in numbers[:surplus])]
@@ -35,26 +35,26 @@ def number_in(payload: bytes) -> int:
     return int(payload) if payload.isdigit() and len(payload) < NUMBER_DIGITS_MAX else 0
 
 
-def all_of(kept: Any) -> list[tuple[int, OpaqueState]]:
-    """Returns an actor's saved earlier states (revisions) from the stored map `kept`, numbered, oldest first."""
-    return [(number, opaque.from_plain(kept[f"{_PREFIX}{number}"])) for number in _numbers(kept)]
+def all_of(siblings: Any) -> list[tuple[int, OpaqueState]]:
+    """Returns an actor's saved earlier states (revisions) from the stored map `siblings`, numbered, oldest first."""
+    return [(number, opaque.from_plain(siblings[f"{_PREFIX}{number}"])) for number in _numbers(siblings)]
 
 
-def find(kept: Any, number: int) -> OpaqueState | None:
-    """Returns the saved earlier state with this revision number; None if the stored map `kept` lacks it."""
+def find(siblings: Any, number: int) -> OpaqueState | None:
+    """Returns the saved earlier state with this revision number; None if the stored map `siblings` lacks it."""
     name = f"{_PREFIX}{number}"
-    return opaque.from_plain(kept[name]) if isinstance(kept, Mapping) and name in kept else None
+    return opaque.from_plain(siblings[name]) if isinstance(siblings, Mapping) and name in siblings else None
 
 
-def oldest(kept: Mapping[str, Any]) -> str:
+def oldest(siblings: Mapping[str, Any]) -> str:
     """Returns the map key of the oldest revision; empty if there is none."""
-    numbers = _numbers(kept)
+    numbers = _numbers(siblings)
     return f"{_PREFIX}{numbers[0]}" if numbers else ""
 
 
-def missing(kept: Any, number: int, most: int) -> str:
+def missing(siblings: Any, number: int, most: int) -> str:
     """Returns the error message for a missing revision, which says which revisions exist."""
-    numbers = _numbers(kept)
+    numbers = _numbers(siblings)
     if numbers:
         return f"revision {number} is not kept; the available revisions are {numbers[0]} to {numbers[-1]}"
     if most:
@@ -62,9 +62,9 @@ def missing(kept: Any, number: int, most: int) -> str:
     return f"revision {number} is not kept; set the actor's tag crdtmesh.revisions to the number to keep"
 
 
-def _numbers(kept: Any) -> list[int]:
-    if not isinstance(kept, Mapping):
+def _numbers(siblings: Any) -> list[int]:
+    if not isinstance(siblings, Mapping):
         return []
-    digits = [name.removeprefix(_PREFIX) for name in kept if name.startswith(_PREFIX)]
+    digits = [name.removeprefix(_PREFIX) for name in siblings if name.startswith(_PREFIX)]
     # Any client can write to the map, so keys that are not revisions are ignored.
     return sorted(int(text) for text in digits if text.isdecimal() and text.isascii() and len(text) < NUMBER_DIGITS_MAX)

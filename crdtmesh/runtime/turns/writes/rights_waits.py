@@ -12,8 +12,8 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.kernel.kernel import Kernel
 from crdtmesh.runtime.messages import CallFailure, Operations, TurnEffects
-from crdtmesh.runtime.records.phases import TimedTask, TurnPhase
-from crdtmesh.runtime.records.records import Activation, Turn
+from crdtmesh.runtime.model.objects import Activation, Turn
+from crdtmesh.runtime.model.phases import TimedTask, TurnPhase
 from crdtmesh.runtime.state.counter_shares import COUNTER_TYPE, ShareRecord, own_rights, rights_in, rights_needed
 
 WAIT_NS_MAX: Final = 5_000_000_000

@@ -6,7 +6,7 @@ an actor has a queue and answers promptly, the node postpones its commit, and th
 
 from typing import Final
 
-from crdtmesh.runtime.records.records import Activation
+from crdtmesh.runtime.model.objects import Activation
 
 ANSWER_NS_MAX: Final = 5_000_000
 """How long a commit waits for the turn in flight. A slower handler gains little from sharing."""

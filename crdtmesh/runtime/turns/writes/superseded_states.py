@@ -58,8 +58,8 @@ def _apply_evicting(replica: Replica, key: EntryKey, operation: Operation, wall_
             return
 
 
-def _oldest(kept: object) -> str | None:
+def _oldest(stored: object) -> str | None:
     """Returns the key to evict: the oldest revision, else the oldest lost value, whose key starts with its time."""
-    if not isinstance(kept, Mapping) or not kept:
+    if not isinstance(stored, Mapping) or not stored:
         return None
-    return revisions.oldest(kept) or min(kept)
+    return revisions.oldest(stored) or min(stored)

@@ -9,7 +9,7 @@ from crdtmesh.common.dropped_fields import field_steps, selects
 from crdtmesh.sdk.actors.binding import Signature
 from crdtmesh.sdk.actors.context.context import Context
 from crdtmesh.sdk.actors.system import ActionSpec, System
-from crdtmesh.sdk.host.copies.actor_records import ActorRecord
+from crdtmesh.sdk.host.copies.hosted_actor import HostedActor
 from crdtmesh.sdk.stored_states.opaque import OpaqueType
 from crdtmesh.sdk.stored_states.stored_fields import StoredField
 
@@ -25,7 +25,7 @@ def state_formats(system: System) -> dict[str, str]:
     return found
 
 
-def built_in_action(record: ActorRecord, name: str) -> ActionSpec | None:
+def built_in_action(record: HostedActor, name: str) -> ActionSpec | None:
     """Returns a built-in action of one actor, or None if it has none of that name."""
 
     def read(self: object, ctx: Context[Any], argument: Any = None) -> Any:

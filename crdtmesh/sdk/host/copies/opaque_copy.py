@@ -46,13 +46,13 @@ class OpaqueCopy:
         "_changed",
         "_has_history",
         "_initial",
-        "_kept_tags",
         "_loaded",
         "_reference",
         "_rewritten",
         "_sent",
         "_spare",
         "_stored",
+        "_stored_tags",
         "_type",
         "handler_state",
         "is_assigned",
@@ -64,7 +64,7 @@ class OpaqueCopy:
         self._type = kind
         self._initial = initial
         self._stored = initial
-        self._kept_tags: dict[str, str] = {}
+        self._stored_tags: dict[str, str] = {}
         self._loaded: LoadedState | None = None
         # A second copy of the state. A turn's events are applied to it too, to detect changes that bypass `@applies`.
         self._spare: Any = _UNSET
@@ -82,7 +82,7 @@ class OpaqueCopy:
         """Loads the node's state. If the message has no state, loads the actor's initial state."""
         held = state.state
         self._stored = (held.type_url, held.value) if held.type_url else self._initial
-        self._kept_tags = dict(state.tags)
+        self._stored_tags = dict(state.tags)
         self._loaded = self._reference = None
         self._spare = _UNSET
 
@@ -93,7 +93,7 @@ class OpaqueCopy:
             StateUnreadable: the state cannot be decoded as the declared class.
         """
         self._argument = argument
-        return self._current().value, dict(self._kept_tags)
+        return self._current().value, dict(self._stored_tags)
 
     @property
     def stored(self) -> tuple[str, bytes]:
@@ -175,8 +175,8 @@ class OpaqueCopy:
             self._changed = self._change_to(value, before, tags)
         elif rewritten is not None and rewritten != self._stored:
             self._changed = _Change(rewritten, None, tags)
-            self.is_rewrite = tags == self._kept_tags
-        elif tags != self._kept_tags:
+            self.is_rewrite = tags == self._stored_tags
+        elif tags != self._stored_tags:
             self._changed = _Change(self._stored, self._loaded, tags)
         else:
             return None
@@ -232,7 +232,7 @@ class OpaqueCopy:
     def commit(self) -> None:
         """Makes the result of the last `change` the current state."""
         if self._changed is not None:
-            self._stored, self._loaded, self._kept_tags = self._changed
+            self._stored, self._loaded, self._stored_tags = self._changed
             self._changed = self._reference = None
 
     def roll_back(self) -> None:

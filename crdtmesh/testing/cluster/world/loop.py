@@ -31,7 +31,7 @@ WORK_S_MAX: Final = 0.1
 # messages one at a time. At `WORK_S_MAX` that is only 20 messages a second, which is not a healthy node.
 HEALTHY_WORK_S_MAX: Final = 0.01
 # Finished tasks are removed from the task list when it has grown to this length.
-TASKS_KEPT_MIN: Final = 64
+TASKS_RETAINED_MIN: Final = 64
 # A coroutine that awaits while it is being closed must be closed again. No code nests deeper than this.
 CLOSES_MAX: Final = 16
 
@@ -125,7 +125,7 @@ class VirtualLoop(asyncio.AbstractEventLoop):
         self._wires = wires
         self._ready: deque[Due] = deque()
         self._tasks: list[asyncio.Task[Any]] = []
-        self._tasks_max = TASKS_KEPT_MIN
+        self._tasks_max = TASKS_RETAINED_MIN
         self._connected: dict[socket.socket, Connected] = {}
         self._is_due = False
         self._is_gone = False
@@ -218,7 +218,7 @@ class VirtualLoop(asyncio.AbstractEventLoop):
         self._tasks.append(task)
         if len(self._tasks) >= self._tasks_max:
             self._tasks = [task for task in self._tasks if not task.done() or _is_forgotten(task)]
-            self._tasks_max = max(TASKS_KEPT_MIN, 2 * len(self._tasks))
+            self._tasks_max = max(TASKS_RETAINED_MIN, 2 * len(self._tasks))
         return task
 
     def run_in_executor(  # type: ignore[override]  # typeshed ties the arguments to the callback

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Final
 
-from crdtmesh.persistence.base import Completion, Loaded, Record, StoreMeta
+from crdtmesh.persistence.base import Completion, Loaded, StoreMeta, StoreWrite
 from crdtmesh.persistence.errors import CorruptRecord, StoreInUse
 from crdtmesh.persistence.meta_checks import check_meta
 from crdtmesh.persistence.threaded import COMMIT_S
@@ -114,8 +114,8 @@ class SimulatedStore:
         self._cluster = cluster
         self._completion = completion
         self._disk = disk
-        self._queue: list[tuple[int, Sequence[Record]]] = []
-        self._in_flight: list[tuple[int, Sequence[Record]]] = []
+        self._queue: list[tuple[int, Sequence[StoreWrite]]] = []
+        self._in_flight: list[tuple[int, Sequence[StoreWrite]]] = []
         self._failure: str | None = None
         self._is_open = False
         self._began_ns = 0
@@ -170,7 +170,7 @@ class SimulatedStore:
         self._disk.check()
         return self._disk.image.load()
 
-    def write(self, seq: int, records: Sequence[Record]) -> None:
+    def write(self, seq: int, records: Sequence[StoreWrite]) -> None:
         """Queues a commit group. Its completion is reported after its transaction is synced."""
         self._queue.append((seq, records))
         if not self._in_flight:
@@ -212,7 +212,7 @@ class SimulatedStore:
         self._began_ns = self._disk.scheduler.now_ns
         self._disk.scheduler.after(self._disk.sync_ns(), partial(self._finish, self._in_flight))
 
-    def _finish(self, transaction: list[tuple[int, Sequence[Record]]]) -> None:
+    def _finish(self, transaction: list[tuple[int, Sequence[StoreWrite]]]) -> None:
         if self._in_flight is not transaction or not self._is_open:
             return  # the store crashed or was closed meanwhile
         if self._held is not None:

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import Final
 
-from crdtmesh.persistence.base import Loaded, LogRecord, Record, RequireFormat, StateRows, TrimLog
+from crdtmesh.persistence.base import Loaded, LogRecord, RequireFormat, StateRows, StoreWrite, TrimLog
 
 # Batch size of `StoreImage.load`. It is small, so that simulated restarts often cross batch boundaries.
 _ROWS_AT_ONCE: Final = 4
@@ -21,7 +21,7 @@ class StoreImage:
     state: dict[bytes, bytes] = field(default_factory=dict)
     log: list[bytes] = field(default_factory=list)
 
-    def apply(self, records: Iterable[Record]) -> None:
+    def apply(self, records: Iterable[StoreWrite]) -> None:
         """Applies one commit group. Complexity: O(records), plus O(rows in the log) when it trims."""
         length = len(self.log)
         for record in records:
@@ -47,7 +47,7 @@ class StoreImage:
             yield LogRecord(data)
 
 
-def records_of(loaded: Iterable[Loaded]) -> Iterator[Record]:
+def records_of(loaded: Iterable[Loaded]) -> Iterator[StoreWrite]:
     """Flattens the result of `Store.load` into individual records."""
     for each in loaded:
         if isinstance(each, StateRows):

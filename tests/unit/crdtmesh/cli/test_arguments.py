@@ -29,9 +29,9 @@ from crdtmesh.cli.support.client import (
     split_name,
     split_prefix,
 )
-from crdtmesh.cli.support.tables import echo_table
+from crdtmesh.cli.support.padded_columns import echo_table
 from crdtmesh.config.sources import own_endpoint
-from crdtmesh.edge.grpc_api.durable.kept_calls import IDS_MAX
+from crdtmesh.edge.grpc_api.durable.durable_calls import IDS_MAX
 from crdtmesh.errors import ConfigError
 from crdtmesh.sdk import Client
 from crdtmesh.sdk.errors import NotConnected

@@ -10,9 +10,9 @@ import sqlite3
 import pytest
 
 from crdtmesh.cli.state import sql
-from crdtmesh.cli.support.tables import table_lines
+from crdtmesh.cli.support.padded_columns import table_lines
 from crdtmesh.common.entry_keys import entry_key
-from crdtmesh.sdk.sql.tables import Tables
+from crdtmesh.sdk.sql.sql_tables import SqlTables
 
 
 @pytest.fixture
@@ -23,7 +23,7 @@ def database():
 
 @pytest.fixture
 def tables(database):
-    found = Tables(database)
+    found = SqlTables(database)
     found.put((entry_key("u1", "user"), "Opaque"), {"name": "Ann", "tags": ["a", "b"]})
     found.commit()
     return found

@@ -76,7 +76,7 @@ def test_repeated_id_is_dropped_once(client):
 
 
 def test_truncated_list_of_calls_says_so_in_json(client, monkeypatch):
-    monkeypatch.setattr("crdtmesh.sdk.client.kept_calls.kept_calls_of", AsyncMock(return_value=([], 5, None)))
+    monkeypatch.setattr("crdtmesh.sdk.client.durable_calls.durable_calls_of", AsyncMock(return_value=([], 5, None)))
 
     assert json.loads(run("calls --format json").stdout)["has_more"]
 

@@ -12,7 +12,7 @@ from crdtmesh.edge.access import Access
 from crdtmesh.edge.unary_calls import PendingCalls
 from crdtmesh.engine.engine import BATCHING_ABOVE, Engine
 from crdtmesh.identity.tokens import TokenEntry, hash_of
-from crdtmesh.persistence.base import Record
+from crdtmesh.persistence.base import StoreWrite
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.replica import Replica
 from crdtmesh.runtime.address import ActorAddress
@@ -63,7 +63,7 @@ class Bench:
         for _ in range(count):
             await asyncio.sleep(0)
 
-    def _write(self, seq: int, records: Sequence[Record]) -> None:
+    def _write(self, seq: int, records: Sequence[StoreWrite]) -> None:
         raise AssertionError("an echo writes nothing")
 
 

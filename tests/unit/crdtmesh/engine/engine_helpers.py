@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.engine.engine import Engine
 from crdtmesh.links.frames import Channel
-from crdtmesh.persistence.base import Record
+from crdtmesh.persistence.base import StoreWrite
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
@@ -53,7 +53,7 @@ class Bench:
         caller = self.engine.open_caller(self)
         self.engine.woken().update(caller, number, Update(KEY, (Operation("increment", (amount,)),)))
 
-    def _write(self, seq: int, records: Sequence[Record]) -> None:
+    def _write(self, seq: int, records: Sequence[StoreWrite]) -> None:
         self.written.append(seq)
 
     def _send(self, peer: str, channel: Channel, payload: bytes) -> bool:

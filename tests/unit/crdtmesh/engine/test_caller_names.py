@@ -5,7 +5,7 @@ from __future__ import annotations
 from crdtmesh.engine.caller_names import NAMES_MAX, CallerNames
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.messages import CallerId, CallExtra
-from crdtmesh.runtime.records.records import Caller
+from crdtmesh.runtime.model.objects import Caller
 from crdtmesh.runtime.turns.writes.results import Cause
 
 STREAM, UNARY = CallerId(1), CallerId(2)

@@ -10,7 +10,7 @@ import pytest
 from crdtmesh.engine import commits
 from crdtmesh.engine.commits import COMMIT_WAIT_S, SMALL_BYTES_MAX, Commits
 from crdtmesh.engine.ports import Counters
-from crdtmesh.persistence.base import LogRecord, Record, StateRecord
+from crdtmesh.persistence.base import LogRecord, StateRecord, StoreWrite
 from crdtmesh.replication.outputs import Persist
 
 pytestmark = pytest.mark.stand_in
@@ -31,11 +31,11 @@ class Disk:
         patch.setattr(commits, "SimpleQueue", lambda: SimpleNamespace(put=lambda seq: None, get=self._wait))
         self.commits = Commits(self._write, lambda seq, _: self.reported.append(seq), Counters(), wait_s=COMMIT_WAIT_S)
 
-    def commit(self, record: Record = SMALL, *, may_wait: bool = True) -> None:
+    def commit(self, record: StoreWrite = SMALL, *, may_wait: bool = True) -> None:
         self.seq += 1
         self.commits.write(Persist(self.seq, [record]), may_wait=may_wait)
 
-    def _write(self, seq: int, records: Sequence[Record]) -> None:
+    def _write(self, seq: int, records: Sequence[StoreWrite]) -> None:
         if self.commit_s is not None:
             self.now_s += self.commit_s
             self.commits.finished(seq, None)

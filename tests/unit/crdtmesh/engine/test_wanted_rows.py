@@ -8,7 +8,7 @@ from crdtmesh.engine.engine import Engine
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
-from crdtmesh.replication.state.entries.named_rows import RowBatch
+from crdtmesh.replication.state.entries.named_entries import PackedBatch
 from crdtmesh.replication.watch.subscription import Selection
 from crdtmesh.runtime.options import RuntimeOptions
 from crdtmesh.runtime.placement.placement import Placement
@@ -42,5 +42,5 @@ async def test_engine_selects_the_transferred_rows_that_somebody_wants(interest)
     engine = Engine(replica, runtime, write=lambda *_: None, send=lambda *_: True)
     declare, expected = INTERESTS[interest]
     declare(engine)
-    assert expected == replica._event_writer.wanted_rows(RowBatch("shop", "ORSet", {b"milk": b"", b"eggs": b""}))
+    assert expected == replica._event_writer.wanted_rows(PackedBatch("shop", "ORSet", {b"milk": b"", b"eggs": b""}))
     engine.close()

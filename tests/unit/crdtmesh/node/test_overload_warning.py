@@ -1,7 +1,7 @@
 """The warning of `status` about an overload."""
 
 from crdtmesh.node.views import overload_warnings
-from crdtmesh.runtime.records.queue_times import QueueStats, Shedder
+from crdtmesh.runtime.model.queue_times import QueueStats, Shedder
 
 SECOND_NS = 1_000_000_000
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from crdtmesh.persistence.base import LogRecord, Record, StateRecord
+from crdtmesh.persistence.base import LogRecord, StateRecord, StoreWrite
 from crdtmesh.persistence.copies import copy_store
 from crdtmesh.persistence.errors import CorruptRecord, StoreExists, StoreTooNew, StoreUnusable
 from crdtmesh.persistence.sqlite import SqliteOptions, SqliteStore
@@ -31,13 +31,13 @@ class Opened:
         assert error is None
         self._done.release()
 
-    def write(self, *records: Record) -> None:
+    def write(self, *records: StoreWrite) -> None:
         self._seq += 1
         self.store.write(self._seq, records)
         assert self._done.acquire(timeout=10)
 
 
-def rows(directory: Path, node: str = "a") -> list[Record]:
+def rows(directory: Path, node: str = "a") -> list[StoreWrite]:
     opened = Opened(directory, node)
     try:
         return list(records_of(opened.store.load()))

@@ -27,7 +27,7 @@ def test_incomplete_node_warns_if_a_held_turn_outlasts_the_default_timeout(timeo
     host = node.connect(*SHOP)
     node.advance(1_000)
     node.call(ECHO, "echo", timeout_ms=timeout_ms)
-    request(host, Workflow((), Broadcast("orders", "", TYPE_URL, b"", is_kept=True), None))
+    request(host, Workflow((), Broadcast("orders", "", TYPE_URL, b"", is_durable=True), None))
     node.advance(1_000)
     assert [] == hazards(node)
     for _ in range(14):

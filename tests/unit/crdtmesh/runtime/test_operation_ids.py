@@ -237,7 +237,10 @@ def test_ids_of_tasks_displace_no_id(type_name: str | None) -> None:
     answer(host, one(host), b"95")
     for number in range(OPERATION_IDS_PER_KEY_MAX + 2 * PRUNE_EVERY):
         node.call(
-            TILL, "echo", timeout_ms=1_000, extra=CallExtra({OPERATION_METADATA: f"task-{number}"}, None, is_kept=True)
+            TILL,
+            "echo",
+            timeout_ms=1_000,
+            extra=CallExtra({OPERATION_METADATA: f"task-{number}"}, None, is_durable=True),
         )
         answer(host, one(host))
     assert b"95" == node.reply(once(node, TILL, "echo")).payload

@@ -1,6 +1,6 @@
 """The runtime's background tasks do one slice of their work in each loop iteration."""
 
-from crdtmesh.runtime.records.phases import TimedTask
+from crdtmesh.runtime.model.phases import TimedTask
 from crdtmesh.runtime.wiring import TimedTasks
 from gossip.timers import Timers
 

@@ -13,7 +13,7 @@ from crdtmesh.sdk.client.migration import Migration
 from crdtmesh.sdk.client.releases import release_pages
 from crdtmesh.sdk.host.calls import HostCalls
 from crdtmesh.sdk.host.host_session import registration
-from crdtmesh.sdk.sql.tables import Tables
+from crdtmesh.sdk.sql.sql_tables import SqlTables
 from crdtmesh.sdk.transport import in_process
 from crdtmesh.testing.system import kit
 from crdtmesh.testing.system.node import Clock, MemoryNode
@@ -88,7 +88,7 @@ class Deployment:
     async def mirrored(self, query, path=":memory:"):
         """Returns the rows of a query on a new mirror, and the number of outdated states."""
         with contextlib.closing(sqlite3.connect(path, isolation_level=None)) as database:
-            mirror = Mirror(self.client, "shop", "", Tables(database), decoded=None)
+            mirror = Mirror(self.client, "shop", "", SqlTables(database), decoded=None)
             await mirror.fill()
             database.row_factory = sqlite3.Row
             return [dict(row) for row in database.execute(query)], len(mirror.outdated)

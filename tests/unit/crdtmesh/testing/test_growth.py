@@ -11,7 +11,7 @@ import pytest
 from crdtmesh.common.call_metadata import REBUILD_ACTION
 from crdtmesh.crdts.yjs.library.sequence import Sequence
 from crdtmesh.replication import offloaded_updates
-from crdtmesh.replication.state.shards.entry_table import EntryTable
+from crdtmesh.replication.state.shards.shard_entries import ShardEntries
 from crdtmesh.runtime.durable.delivery import call_index
 from crdtmesh.runtime.durable.listing import call_list
 from crdtmesh.runtime.durable.listing.call_list import Selection
@@ -115,7 +115,7 @@ async def test_listing_visits_deleted_keys_once_and_finds_them_when_they_return(
     await asyncio.gather(*(client.counter("queue", name).increment() for name in [*NAMES, "last"]))
     await asyncio.gather(*(client.state.delete("queue", name, "PNCounter") for name in NAMES))
     assert ["last"] == await keys()
-    with counted(EntryTable, "_number_of") as visits:
+    with counted(ShardEntries, "_number_of") as visits:
         assert ["last"] == await keys()
     assert visits.call_count < 10
     for name in (NAMES[7], "new"):
@@ -137,7 +137,7 @@ async def test_instances_of_a_template_are_listed_without_reading_those_of_other
     await client.spawn("shop", *NAMES, parent="cart")
     await client.spawn("shop", "front", parent="till")
     assert ["front"] == await names("till")
-    with counted(EntryTable, "peek") as reads:
+    with counted(ShardEntries, "peek") as reads:
         assert ["front"] == await names("till")
     assert reads.call_count < 10
     await client.delete("shop", NAMES[0], parent="cart")

@@ -7,10 +7,10 @@ import pytest
 
 from crdtmesh.cli.actors import calls
 from crdtmesh.cli.actors.dead_letters import Selection
-from crdtmesh.edge.grpc_api.durable import kept_calls
+from crdtmesh.edge.grpc_api.durable import durable_calls
 from crdtmesh.runtime.durable.listing import call_list
 from crdtmesh.sdk import Context, InvalidRequest, Retry, System, action, listens, timer
-from crdtmesh.sdk.client.kept_calls import kept_calls_of
+from crdtmesh.sdk.client.durable_calls import durable_calls_of
 from crdtmesh.testing import ActorTestKit, simulated
 from crdtmesh.ui import work
 
@@ -34,7 +34,7 @@ class Mailer:
 
 @pytest.fixture
 def short_pages(monkeypatch):
-    monkeypatch.setattr(kept_calls, "ROWS_MAX", 2)
+    monkeypatch.setattr(durable_calls, "ROWS_MAX", 2)
 
 
 @pytest.mark.usefixtures("short_pages")
@@ -75,10 +75,10 @@ async def test_filter_finds_a_message_after_the_backlog_of_another_subscriber(ba
 
 @pytest.mark.slow
 async def test_backlog_of_messages_is_counted_and_listed_up_to_the_limit(backlog):
-    default = await kept_calls_of(backlog.unary, 0, None)
+    default = await durable_calls_of(backlog.unary, 0, None)
     assert 1_000 == len(default.calls)
     assert 1_001 == default.total
-    whole = await kept_calls_of(backlog.unary, 5_000, None)
+    whole = await durable_calls_of(backlog.unary, 5_000, None)
     assert default.calls == whole.calls[:-1]
     assert not whole.may_be_truncated()
     pages = await pages_of(backlog, 300, phase="waiting")
@@ -91,7 +91,7 @@ async def test_drop_by_id_finds_a_message_after_a_backlog(backlog, capsys):
     await calls._change(backlog, "dropped", backlog.drop_calls, Selection((message.id,)), "text")
     assert "dropped 1" in capsys.readouterr().out
     assert [] == (await work.calls(backlog.unary, {"action": "apologize"}, 10))["calls"]
-    assert call_list.MESSAGES_LISTED_MAX == (await kept_calls_of(backlog.unary, 1, None)).total
+    assert call_list.MESSAGES_LISTED_MAX == (await durable_calls_of(backlog.unary, 1, None)).total
 
 
 async def pages_of(client, limit, page_token="", **filters):
@@ -153,7 +153,7 @@ async def test_pages_have_each_row_once_for_each_filter_and_size_while_earlier_r
             assert {len(expected)} == {page["count"] for page in pages}
 
     with monkeypatch.context() as patch:
-        patch.setattr(kept_calls, "ROWS_MAX", 4)
+        patch.setattr(durable_calls, "ROWS_MAX", 4)
         assert [call.kind for call in everything[:14]] == [call.kind for call in await client.kept_calls(limit=14)]
         assert 7 == len(await Selection().dead_letters(client, need_arguments=False))
 
@@ -166,4 +166,4 @@ async def test_pages_have_each_row_once_for_each_filter_and_size_while_earlier_r
 
     await cluster.dead_letters()
     cluster.partition("n2")
-    assert ("n2",) == (await kept_calls_of(client.unary, 0, None)).incomplete_nodes
+    assert ("n2",) == (await durable_calls_of(client.unary, 0, None)).incomplete_nodes

@@ -20,8 +20,8 @@ def test_an_unknown_count_may_be_in_the_value_and_a_refused_one_may_not() -> Non
     ledger.counted("apples", 7, "unknown")
     ledger.counted("apples", 100, "refused")
 
-    for value, is_kept in ((5, True), (3, True), (12, True), (10, True), (4, False), (105, False)):
-        assert is_kept == (not ledger.lost({"apples": value}, [], None))
+    for value, is_durable in ((5, True), (3, True), (12, True), (10, True), (4, False), (105, False)):
+        assert is_durable == (not ledger.lost({"apples": value}, [], None))
 
 
 def test_with_many_unknown_counts_the_bounds_still_hold() -> None:

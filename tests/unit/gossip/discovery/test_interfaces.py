@@ -37,7 +37,7 @@ def test_an_adapter_that_was_plugged_in_again_is_another_one() -> None:
     before = in_use((), [LOOPBACK, BOTH])
     after = in_use((), [LOOPBACK, adapter("eth0", 9, "10.0.0.5/24", "fd00::5/64")])
 
-    assert ["127.0.0.1"] == after.kept_from(before)
+    assert ["127.0.0.1"] == after.remaining_from(before)
 
 
 def test_container_bridges_leave_the_multicast_memberships_to_real_adapters(tmp_path, monkeypatch) -> None:

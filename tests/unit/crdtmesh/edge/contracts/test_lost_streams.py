@@ -9,7 +9,7 @@ from google.protobuf.empty_pb2 import Empty
 
 from crdtmesh.common.call_metadata import STREAM_LOST
 from crdtmesh.edge.contracts.contract_call import Answer, ContractCall
-from crdtmesh.edge.contracts.streams import answers, each_of
+from crdtmesh.edge.contracts.streaming_methods import answers, each_of
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.wire.gen.crdtmesh.v1.actors_pb2 import StreamItem

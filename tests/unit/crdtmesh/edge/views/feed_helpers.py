@@ -2,7 +2,7 @@
 
 from crdtmesh.edge.views.feed import TableFeed
 from crdtmesh.runtime.messages import TurnEffects
-from crdtmesh.runtime.state.history.rows import Row, ViewTable
+from crdtmesh.runtime.state.history.view_rows import ViewRow, ViewTable
 from crdtmesh.runtime.state.opaque_state import OpaqueState
 from tests.unit.crdtmesh.runtime.durable.projections.projections_helpers import SALES, agreeing
 from tests.unit.crdtmesh.runtime.mesh import TYPE_URL, definition
@@ -25,7 +25,7 @@ class Copy:
             is_cleared, rows = self.feed.take()
             self._rows = {} if is_cleared else self._rows
             for row in rows:
-                self._rows[row[0]] = Row(*row) if row[1:] else None
+                self._rows[row[0]] = ViewRow(*row) if row[1:] else None
         return [row.data for row in sorted(filter(None, self._rows.values()), key=lambda row: row.serial)]
 
 

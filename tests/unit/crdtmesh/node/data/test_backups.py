@@ -23,7 +23,7 @@ from crdtmesh.persistence.errors import CorruptRecord, StoreExists, StoreForeign
 from crdtmesh.persistence.node_files import NEW_DISK, NodeFiles
 from crdtmesh.persistence.sqlite import SqliteOptions, SqliteStore
 from crdtmesh.persistence.store_files import DATABASE_NAME
-from crdtmesh.replication.log.checkpoint import PEERS_KEY, PeersRow
+from crdtmesh.replication.log.checkpoint import PEERS_KEY, StoredPeers
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey, Persist
 from crdtmesh.replication.replica import Replica
@@ -176,7 +176,7 @@ def test_restore_says_that_there_is_no_such_file(tmp_path: Path) -> None:
 @pytest.mark.parametrize(("node", "others"), [("a", {"b", "c"}), ("b", {"c"})])
 def test_a_restored_node_knows_the_peers_that_were_on_no_list_yet(tmp_path: Path, node: str, others: set[str]) -> None:
     store, _ = opened(tmp_path / "a", "a")
-    store.write(1, [PeersRow("a", frozenset({"a", "b", "c"})).record()])
+    store.write(1, [StoredPeers("a", frozenset({"a", "b", "c"})).record()])
     store.close()
     back_up(tmp_path / "a", tmp_path / "file")
     restore(tmp_path / "file", tmp_path / "new", node=node, cluster="c")
@@ -184,7 +184,7 @@ def test_a_restored_node_knows_the_peers_that_were_on_no_list_yet(tmp_path: Path
     [row] = [row for row in records_of(store.load()) if isinstance(row, StateRecord) and row.key == PEERS_KEY]
     store.close()
     assert row.data is not None
-    assert PeersRow("", frozenset(others)) == PeersRow.of(row.data)
+    assert StoredPeers("", frozenset(others)) == StoredPeers.of(row.data)
 
 
 def test_restore_accepts_the_root_of_a_new_or_emptied_volume(directory: Path, tmp_path: Path) -> None:

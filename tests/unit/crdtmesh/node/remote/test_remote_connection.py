@@ -8,7 +8,7 @@ import grpc.aio
 import pytest
 
 from crdtmesh.node.background import end_task
-from crdtmesh.node.remote import connection, stream
+from crdtmesh.node.remote import call_stream, connection
 from crdtmesh.node.remote.batches import Origin
 from crdtmesh.node.remote.credentials import CredentialFiles
 from crdtmesh.sdk.errors import NotTrusted
@@ -50,8 +50,8 @@ class CongestedNode(HungNode):
 async def test_stream_to_a_hung_node_is_given_up_once_nothing_arrives(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, kind: type[HungNode], timeout_s: float, replies: int
 ) -> None:
-    monkeypatch.setattr(stream, "CHECK_PERIOD_S", 0.01)
-    monkeypatch.setattr(stream, "PROBE_TIMEOUT_S", timeout_s)
+    monkeypatch.setattr(call_stream, "CHECK_PERIOD_S", 0.01)
+    monkeypatch.setattr(call_stream, "PROBE_TIMEOUT_S", timeout_s)
     node = kind()
     server = grpc.aio.server()
     actors_pb2_grpc.add_ActorsServicer_to_server(node, server)
@@ -100,7 +100,7 @@ class ProbedNode(HungNode):
 async def test_node_without_a_majority_is_left_only_for_a_node_that_has_one(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(stream, "CHECK_PERIOD_S", 0.01)
+    monkeypatch.setattr(call_stream, "CHECK_PERIOD_S", 0.01)
     nodes = [ProbedNode("it has no majority") for _ in range(3)]
     servers, addresses = [grpc.aio.server() for _ in nodes], []
     for node, server in zip(nodes, servers, strict=True):

@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.engine.engine import Engine
 from crdtmesh.links.frames import Channel
-from crdtmesh.persistence.base import Record
+from crdtmesh.persistence.base import StoreWrite
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
@@ -51,7 +51,7 @@ def engines(*names: str, deliver: Deliver = at_once, options: ReplicationOptions
         )
         runtime.upgrade.latch()
 
-        def write(seq: int, records: Sequence[Record], name: str = name) -> None:
+        def write(seq: int, records: Sequence[StoreWrite], name: str = name) -> None:
             asyncio.get_running_loop().call_soon(lambda: made[name].persisted(seq, None))
 
         def send(peer: str, channel: Channel, payload: bytes, name: str = name) -> bool:

@@ -1,7 +1,7 @@
 """How long a warning stays active if it is never cleared."""
 
 from crdtmesh.node.warnings.active import WARNINGS_MAX, RecentWarnings
-from crdtmesh.node.warnings.table import SHOWN_FOR_A_MINUTE
+from crdtmesh.node.warnings.catalog import SHOWN_FOR_A_MINUTE
 
 
 def test_warning_stays_until_it_is_cleared_or_no_longer_reported() -> None:

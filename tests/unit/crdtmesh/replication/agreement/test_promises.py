@@ -1,6 +1,6 @@
 """A voter's promises, and the limit on their number."""
 
-from crdtmesh.persistence.base import Record, StateRecord
+from crdtmesh.persistence.base import StateRecord, StoreWrite
 from crdtmesh.replication.agreement.ballots import NO_BALLOT, Ballot
 from crdtmesh.replication.agreement.promises import PROMISE_KIND, Promises
 from crdtmesh.replication.outputs import EntryKey
@@ -9,11 +9,11 @@ KEYS = [EntryKey("shop", f"till-{number}", "LWWRegister") for number in range(20
 LOW, HIGH = Ballot(5, bytes(16)), Ballot(5, b"\1" * 16)
 
 
-def promises(rows: list[Record], *, most: int = 100) -> Promises:
+def promises(rows: list[StoreWrite], *, most: int = 100) -> Promises:
     return Promises(rows.append, lambda: 0, most=most)
 
 
-def loaded(rows: list[Record]) -> Promises:
+def loaded(rows: list[StoreWrite]) -> Promises:
     """Loads the promises from these rows, as the next run would."""
     disk: dict[bytes, bytes] = {}
     for row in rows:
@@ -28,7 +28,7 @@ def loaded(rows: list[Record]) -> Promises:
 
 
 def test_lower_ballot_is_refused_and_the_same_one_promised_again() -> None:
-    rows: list[Record] = []
+    rows: list[StoreWrite] = []
     voter = promises(rows)
     assert HIGH == voter.promise(KEYS[0], HIGH)
     assert HIGH == voter.promise(KEYS[0], LOW)
@@ -44,7 +44,7 @@ def test_equal_counter_of_another_node_is_refused() -> None:
 
 
 def test_sole_voter_stores_no_promises_until_another_node_fetches_them() -> None:
-    rows: list[Record] = []
+    rows: list[StoreWrite] = []
     voter = promises(rows)
     voter.promise(KEYS[0], HIGH, is_stored=False)
     assert [] == rows
@@ -64,13 +64,13 @@ def test_restarted_sole_voter_refuses_ballots_that_its_previous_run_may_have_pro
 
 
 def test_promises_outlast_a_restart() -> None:
-    rows: list[Record] = []
+    rows: list[StoreWrite] = []
     promises(rows).promise(KEYS[0], LOW)
     assert LOW == loaded(rows).of(KEYS[0])
 
 
 def test_oldest_promises_are_merged_into_the_floor() -> None:
-    rows: list[Record] = []
+    rows: list[StoreWrite] = []
     voter = promises(rows, most=16)
     ballots = [Ballot(number, bytes(16)) for number in range(1, 21)]
     for key, ballot in zip(KEYS, ballots, strict=True):
@@ -81,7 +81,7 @@ def test_oldest_promises_are_merged_into_the_floor() -> None:
 
 
 def test_new_ballot_is_above_every_other_that_was_seen() -> None:
-    rows: list[Record] = []
+    rows: list[StoreWrite] = []
     voter = Promises(rows.append, lambda: 7 << 16)
     first = voter.next(bytes(16), NO_BALLOT)
     assert 7 < first.counter
@@ -94,7 +94,7 @@ def test_one_of_several_simultaneous_proposers_gets_the_highest_counter() -> Non
 
 
 def test_floor_is_the_highest_of_the_promises_that_are_evicted_together() -> None:
-    rows: list[Record] = []
+    rows: list[StoreWrite] = []
     voter = promises(rows, most=48)  # three are evicted at a time
     highest = Ballot(1_000, bytes(16))
     voter.promise(KEYS[0], highest)

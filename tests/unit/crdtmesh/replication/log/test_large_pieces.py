@@ -10,11 +10,11 @@ from crdtmesh.crdts import Operation
 from crdtmesh.crdts.yjs.text_updates import pack_number
 from crdtmesh.crdts.yjs.yjs_reader import BINARY, STRING
 from crdtmesh.crdts.yjs.yjs_updates import Block, Update, pack
-from crdtmesh.persistence.base import Record, StateRecord
+from crdtmesh.persistence.base import StateRecord, StoreWrite
 from crdtmesh.persistence.errors import CorruptRecord
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.state.entries.rows import write_row
+from crdtmesh.replication.state.entries.packing import write_row
 from crdtmesh.testing.cluster.world.store_image import StoreImage
 from tests.unit.crdtmesh.replication.mesh import STOCK, Mesh, increment
 
@@ -40,7 +40,7 @@ def written(mesh: Mesh) -> int:
     size = 0
     apply = mesh["a"].disk.apply
 
-    def count(records: list[Record]) -> None:
+    def count(records: list[StoreWrite]) -> None:
         nonlocal size
         size += sum(len(record.data or b"") for record in records if isinstance(record, StateRecord))
         apply(records)

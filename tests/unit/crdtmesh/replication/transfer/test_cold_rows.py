@@ -11,7 +11,13 @@ from crdtmesh.replication import messages as wire
 from crdtmesh.replication.offloaded_messages import OffloadedMessage
 from crdtmesh.replication.options import NAME_BYTES_MAX, ReplicationOptions
 from crdtmesh.replication.outputs import Changed, EntryKey, SendTo, ShardTaken
-from crdtmesh.replication.state.entries.rows import canonical_in, context_of_foreign, name_in, require_below, write_row
+from crdtmesh.replication.state.entries.packing import (
+    canonical_in,
+    context_of_foreign,
+    name_in,
+    require_below,
+    write_row,
+)
 from crdtmesh.replication.state.entries.unknown_types import canonical
 from crdtmesh.replication.transfer import messages as shard_wire
 from crdtmesh.replication.update import Update

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from crdtmesh.replication.watch.subscription import KEPT_BATCHES_MAX, SnapshotReason
+from crdtmesh.replication.watch.subscription import RETAINED_BATCHES_MAX, SnapshotReason
 from crdtmesh.replication.watch.watches import WatchOptions, WatchRefused
 from tests.unit.crdtmesh.replication.mesh import STOCK, increment
 from tests.unit.crdtmesh.replication.watchers import Desk, Reader, one
@@ -72,7 +72,7 @@ def test_reader_that_missed_more_than_is_retained_gets_a_snapshot() -> None:
     watch = desk.open()
     desk.read_all(watch, reader)
     lost = Reader(is_complete=True)
-    for _ in range(KEPT_BATCHES_MAX + 1):
+    for _ in range(RETAINED_BATCHES_MAX + 1):
         desk.update(STOCK, increment())
         desk.read_all(watch, lost)
     desk.watches.park(watch, now_ns=desk.mesh.now_ns)

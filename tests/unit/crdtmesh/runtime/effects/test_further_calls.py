@@ -186,7 +186,7 @@ def test_failure_of_a_projections_route_that_is_too_large_to_store_is_reported(m
 @pytest.mark.parametrize("publisher", ["client", "stateless", "opaque", "crdt"])
 def test_trace_reaches_the_subscriber_of_a_durable_message_in_every_attempt(publisher, nodes):
     cluster, trace = Cluster(nodes), f"00-{'a' * 32}-{'b' * 16}-01"
-    node, message = cluster["a"], Broadcast("orders", "", TYPE_URL, b"", is_kept=True)
+    node, message = cluster["a"], Broadcast("orders", "", TYPE_URL, b"", is_durable=True)
     source = (
         definition(SOURCE, "ORSet") if publisher == "crdt" else definition(SOURCE, is_stateful=publisher == "opaque")
     )

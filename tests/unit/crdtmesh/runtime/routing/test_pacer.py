@@ -36,9 +36,9 @@ def spawn(node, count=MANY, parent="shelf"):
     return instances
 
 
-def publish(node, payload=b"", topic="shelf", *, action="", is_kept=False):
+def publish(node, payload=b"", topic="shelf", *, action="", is_durable=False):
     node.calls += 1
-    message = Broadcast(topic, action, TYPE_URL, payload, is_kept)
+    message = Broadcast(topic, action, TYPE_URL, payload, is_durable)
     node.runtime.at(node.now_ns, node.wall_ms).publishing.send(CALLER, node.calls, SYSTEM, message)
     node.flush()
     return node.calls
@@ -91,7 +91,7 @@ def loads_in_flight(source, count):
     node.is_disk_held = True
     node.advance(HOUR_MS)
     if source == "durable message":
-        publish(node, is_kept=True)
+        publish(node, is_durable=True)
     passes(node)
     return node.runtime.reports.active - len(host.take())
 
@@ -124,7 +124,7 @@ def test_durable_messages_of_one_batch_do_not_depend_on_the_number_of_instances(
     node, _ = alone(template(type_name="PNCounter"))
     spawn(node, count)
     node.advance(HOUR_MS)
-    publish(node, is_kept=True)
+    publish(node, is_durable=True)
     started = []
     seal = node.runtime.seal
 
@@ -266,7 +266,7 @@ def test_nothing_passes_a_waiting_message(follower, waits_at):
     if waits_at == "owner":
         passes(a)
     if follower.endswith("message"):
-        publish(a, b"second", is_kept=follower == "durable message")
+        publish(a, b"second", is_durable=follower == "durable message")
     else:
         actor = last._replace(parent="") if follower == "call by name" else last
         a.call(actor, "echo", b"second", extra=later(a, 1) if follower == "delayed call" else None)

@@ -53,7 +53,7 @@ def test_durable_call_that_a_peer_forwards_waits_for_the_state() -> None:
     new.runtime.startup.await_state(Join(is_fetching=True))
     host = new.connect(WITH_INIT)
     link_voters(old, new)
-    old.call(STOCK, "echo", extra=CallExtra({}, None, is_kept=True), timeout_ms=20_000)
+    old.call(STOCK, "echo", extra=CallExtra({}, None, is_durable=True), timeout_ms=20_000)
     run(3_000, old, new)
     assert [] == run_turns(host)
 

@@ -125,7 +125,7 @@ class RetryMesh(Mesh):
         node = self["a"]
         self._is_job = origin == "job"
         if origin == "message":
-            message = Broadcast("orders", "", TYPE_URL, WORK, is_kept=True)
+            message = Broadcast("orders", "", TYPE_URL, WORK, is_durable=True)
             self.runtime("a").publishing.send(CALLER, next(self._numbers), OFFICE, message)
         elif origin == "cron":
             self._schedule()

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from decimal import Decimal
 
 from crdtmesh.common.entry_keys import entry_key
-from crdtmesh.sdk.sql.tables import Tables
+from crdtmesh.sdk.sql.sql_tables import SqlTables
 from crdtmesh.sdk.stored_states.state_reader import StateReader
 
 
@@ -42,7 +42,7 @@ BILL = {
 @contextlib.contextmanager
 def bills(*changes, **options):
     with contextlib.closing(sqlite3.connect(":memory:", isolation_level=None)) as database:
-        tables = Tables(database, **options)
+        tables = SqlTables(database, **options)
         tables.declare("bill", (), StateReader(Bill, "Bill").format, ["basket"])
         for number, change in enumerate([{}, *changes]):
             tables.put((entry_key(str(number), "bill"), "LWWRegister"), BILL | change)

@@ -11,8 +11,8 @@ import pytest
 from crdtmesh.common.entry_keys import entry_key
 from crdtmesh.sdk.client.live_copy import _sql_parameter
 from crdtmesh.sdk.sql.declared_actors import DeclaredActor
-from crdtmesh.sdk.sql.live_tables import LiveTables, Row
-from crdtmesh.sdk.sql.tables import Tables
+from crdtmesh.sdk.sql.live_tables import EntryLocation, LiveTables
+from crdtmesh.sdk.sql.sql_tables import SqlTables
 from crdtmesh.sdk.stored_states.state_reader import StateReader
 
 
@@ -59,7 +59,7 @@ ON_COLUMNS = [
 
 
 def rows():
-    return {Row((entry_key(name, "bill"), "LWWRegister")): value for name, value in BILLS.items()}
+    return {EntryLocation((entry_key(name, "bill"), "LWWRegister")): value for name, value in BILLS.items()}
 
 
 @pytest.fixture
@@ -93,7 +93,7 @@ def test_results_in_memory_keep_their_text_and_their_column_names(ask):
 def write_mirror(path, declared, values):
     """Runs a mirror once. A reader then adds an index, so that the next run keeps the table."""
     with contextlib.closing(sqlite3.connect(path, isolation_level=None)) as database:
-        tables = Tables(database)
+        tables = SqlTables(database)
         tables.declare("bill", (), declared, ["basket"])
         for row, value in values.items():
             tables.put(row.entry, value)
@@ -133,7 +133,7 @@ def test_mirror_keeps_the_text_of_a_decimal_that_loses_digits_in_a_twin_column(t
 
 def test_twin_column_is_emptied_when_its_decimal_becomes_short(tmp_path):
     with contextlib.closing(sqlite3.connect(tmp_path / "shop.sqlite", isolation_level=None)) as database:
-        tables = Tables(database)
+        tables = SqlTables(database)
         tables.declare("bill", (), FORMAT, [])
         for total in ("1.00", "12345678901234567.80", "2.00"):
             tables.put((entry_key("a", "bill"), "LWWRegister"), BILLS["a"] | {"total": total})

@@ -8,8 +8,8 @@ import pytest
 from crdtmesh.common.entry_keys import entry_key
 from crdtmesh.common.state_formats import StateFormat
 from crdtmesh.sdk.sql.declared_actors import DeclaredActor
-from crdtmesh.sdk.sql.live_tables import DELETED, LiveTables, Row
-from crdtmesh.sdk.sql.tables import Tables
+from crdtmesh.sdk.sql.live_tables import DELETED, EntryLocation, LiveTables
+from crdtmesh.sdk.sql.sql_tables import SqlTables
 
 OWNER = entry_key("", "t")
 DECIMAL = {"format": "decimal"}
@@ -22,7 +22,7 @@ def entry(number):
 def tables_with(schema, *values):
     tables = LiveTables()
     declared = DeclaredActor((OWNER,), StateFormat("", {"properties": {"x": schema}}))
-    tables.apply({Row(entry(n)): {"id": n, "x": value} for n, value in enumerate(values)}, {OWNER: declared})
+    tables.apply({EntryLocation(entry(n)): {"id": n, "x": value} for n, value in enumerate(values)}, {OWNER: declared})
     return closing(tables)
 
 
@@ -55,7 +55,7 @@ def test_query_that_orders_or_adds_a_typo_is_refused_until_its_row_is_gone(query
     with tables_with(DECIMAL, "9.50", "120.00", "2.5O") as tables:
         with pytest.raises(sqlite3.OperationalError, match=r"t\.x has '2\.5O' in the row '2', which is no decimal"):
             found(tables, query)
-        tables.apply({Row(entry(2)): DELETED})
+        tables.apply({EntryLocation(entry(2)): DELETED})
         found(tables, query)
 
 
@@ -104,7 +104,7 @@ def test_undeclared_text_is_not_ordered_against_a_number(condition):
     with tables_with({}, 119, "2.10") as tables:
         with pytest.raises(sqlite3.OperationalError, match=r"t\.x has text, but is compared with a number"):
             found(tables, f"select id from t where {condition}", *parameters)
-        tables.apply({Row(entry(1)): {"id": 1, "x": 2.1}})
+        tables.apply({EntryLocation(entry(1)): {"id": 1, "x": 2.1}})
         assert 2 == len(found(tables, f"select {condition} from t", *parameters))
 
 
@@ -135,7 +135,7 @@ def test_undeclared_text_is_ordered_as_text():
 
 def test_mirror_keeps_a_misfit_as_text_and_warns(tmp_path):
     with closing(sqlite3.connect(tmp_path / "mirror.sqlite", isolation_level=None)) as database:
-        tables = Tables(database)
+        tables = SqlTables(database)
         tables.declare(OWNER, (), StateFormat("", {"properties": {"x": DECIMAL}}))
         for number, value in enumerate(["9.50", "007", 3]):
             tables.put(entry(number), {"id": number, "x": value})

@@ -4,7 +4,7 @@ import sqlite3
 from contextlib import closing
 
 from crdtmesh.common.entry_keys import entry_key
-from crdtmesh.sdk.sql.tables import Tables
+from crdtmesh.sdk.sql.sql_tables import SqlTables
 
 
 def row(name):
@@ -14,7 +14,7 @@ def row(name):
 def test_rows_keep_their_identity_when_a_reader_vacuums_the_mirror(tmp_path):
     with closing(sqlite3.connect(tmp_path / "mirror", isolation_level=None)) as database:
         for _ in range(2):  # the second run replaces the table of the first
-            tables = Tables(database)
+            tables = SqlTables(database)
             for name in "abc":
                 tables.put(row(name), {"name": name, "rowid": 0})
             tables.remove(row("a"))
@@ -27,7 +27,7 @@ def test_rows_keep_their_identity_when_a_reader_vacuums_the_mirror(tmp_path):
 
 def test_remains_of_a_deleted_row_are_not_shown():
     with closing(sqlite3.connect(":memory:", isolation_level=None)) as database:
-        tables = Tables(database)
+        tables = SqlTables(database)
         tables.put(row("a"), {})
         assert ["entries"] == tables.names
         tables.put(row("a"), {"id": "a"})
@@ -37,7 +37,7 @@ def test_remains_of_a_deleted_row_are_not_shown():
 
 def test_instances_and_rows_under_one_name_get_separate_tables():
     with closing(sqlite3.connect(":memory:", isolation_level=None)) as database:
-        tables = Tables(database)
+        tables = SqlTables(database)
         tables.put((entry_key("a", "trees"), "PNCounter"), 5)
         tables.put(row("a"), {"id": "a"})
         assert [("a", 5)] == database.execute("SELECT * FROM trees").fetchall()

@@ -12,7 +12,7 @@ from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.sdk import ActorRef, Context, DefinitionError, System, action, applies, evolves, follows
 from crdtmesh.sdk.actors.applies import Journal
 from crdtmesh.sdk.actors.folding import FOLD_ACTION, REBUILD_ACTION, RebuildRefused
-from crdtmesh.sdk.host.copies.actor_records import ActorRecord
+from crdtmesh.sdk.host.copies.hosted_actor import HostedActor
 from crdtmesh.sdk.host.copies.opaque_copy import OpaqueCopy
 from crdtmesh.sdk.host.turn_results import _effects
 from crdtmesh.sdk.stored_states.evolution import EventReader, UpcastFailed
@@ -194,7 +194,7 @@ async def test_kit_fails_the_test_if_a_projection_fails():
 @pytest.mark.parametrize("unknown", [{}, {"note": "of ann"}])
 @pytest.mark.parametrize("cents", [1, 2, None], ids=["equal", "changed", "left alone"])
 def test_assigned_state_is_a_row_without_the_fields_of_another_release(unknown, cents):
-    record = ActorRecord(system.actors["account"], ActorRef("bank", "ann"), Account())
+    record = HostedActor(system.actors["account"], ActorRef("bank", "ann"), Account())
     type_url, data = payloads.encode({"cents": 1} | unknown)
     record.opaque.load(ActorState(state={"type_url": type_url, "value": data}))
     context = Context(record.opaque.begin()[0])

@@ -9,7 +9,7 @@ import grpc
 import grpc.aio
 import pytest
 
-from crdtmesh.sdk.transport.cancellation import kept_cancellation
+from crdtmesh.sdk.transport.cancellation import preserved_cancellation
 from crdtmesh.sdk.transport.shortcut import each
 
 
@@ -30,7 +30,7 @@ async def _read_stream() -> None:
 
 
 async def _read_once() -> None:
-    with kept_cancellation():
+    with preserved_cancellation():
         await EndedCall().read()
 
 
@@ -48,7 +48,7 @@ async def test_failures_are_raised_in_tasks_that_were_not_cancelled() -> None:
         try:
             await asyncio.Event().wait()
         finally:
-            with kept_cancellation():
+            with preserved_cancellation():
                 raise grpc.aio.AioRpcError(grpc.StatusCode.NOT_FOUND, grpc.aio.Metadata(), grpc.aio.Metadata())
 
     task = asyncio.ensure_future(cleaning_up())

@@ -11,7 +11,7 @@ from crdtmesh.sdk import CallError, Context, System, action
 from crdtmesh.sdk.actors.schemas.json_schema import Definitions
 from crdtmesh.sdk.stored_states.opaque import OpaqueType
 from crdtmesh.sdk.values.checks import Mismatch, Purpose, check_for
-from crdtmesh.sdk.values.records import records_in
+from crdtmesh.sdk.values.objects import records_in
 from crdtmesh.testing import ActorTestKit
 
 DAY = date(2027, 1, 9)

@@ -15,7 +15,7 @@ from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.edge.grpc_api.hosts.host_stream import HostStream
 from crdtmesh.edge.unary_calls import PendingCalls
 from crdtmesh.engine.engine import Engine
-from crdtmesh.persistence.base import Record
+from crdtmesh.persistence.base import StoreWrite
 from crdtmesh.replication.offloaded_updates import OffloadedUpdate
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey
@@ -79,7 +79,7 @@ class Bench:
         self._caller = self.engine.open_caller(self)
         self._calls = 0
 
-    def _write(self, seq: int, records: Sequence[Record]) -> None:
+    def _write(self, seq: int, records: Sequence[StoreWrite]) -> None:
         asyncio.get_running_loop().call_soon(self.engine.persisted, seq, None)
 
     def _encode(self, type_name: str, value: PlainValue) -> bytes:

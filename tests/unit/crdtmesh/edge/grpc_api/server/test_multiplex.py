@@ -22,7 +22,7 @@ from crdtmesh.edge.grpc_api.server.call_guard import GuardedServer
 from crdtmesh.edge.grpc_api.server.multiplex import APART_CALLS_MIN, IN_FLIGHT_MAX, PIECE_BYTES_MAX, _UnaryStream
 from crdtmesh.edge.grpc_api.server.server import GrpcServer, Service
 from crdtmesh.runtime.errors import ErrorCode, Outcome
-from crdtmesh.runtime.records.queue_times import QueueStats
+from crdtmesh.runtime.model.queue_times import QueueStats
 from crdtmesh.sdk.errors import (
     CallError,
     CallTimeout,

@@ -15,7 +15,7 @@ from crdtmesh.edge.grpc_api.server import request_queue
 from crdtmesh.edge.grpc_api.server.request_queue import Request, RequestQueue
 from crdtmesh.edge.grpc_api.state.large_updates import LargeUpdates
 from crdtmesh.runtime.errors import Outcome
-from crdtmesh.runtime.records.queue_times import QueueStats
+from crdtmesh.runtime.model.queue_times import QueueStats
 
 
 class SlowStream:

@@ -19,7 +19,7 @@ from crdtmesh.edge.grpc_api.state.fast_path import REST_BYTES_MAX, Answers, Stat
 from crdtmesh.edge.grpc_api.state.large_updates import LargeUpdates
 from crdtmesh.edge.unary_calls import PendingCalls
 from crdtmesh.engine.engine import Engine
-from crdtmesh.persistence.base import Record
+from crdtmesh.persistence.base import StoreWrite
 from crdtmesh.replication.options import OFFLOAD_BYTES_MIN, ReplicationOptions
 from crdtmesh.replication.replica import Replica
 from crdtmesh.runtime.options import RuntimeOptions
@@ -60,7 +60,7 @@ class Node:
         self.is_slow = False
         self.written = 0
 
-        def write(seq: int, records: Sequence[Record]) -> None:
+        def write(seq: int, records: Sequence[StoreWrite]) -> None:
             self.written = seq
             if not self.is_slow:
                 asyncio.get_running_loop().call_soon(self.finish)

@@ -15,7 +15,7 @@ from crdtmesh.edge.grpc_api.calls.context import Context
 from crdtmesh.edge.grpc_api.state import state
 from crdtmesh.edge.unary_calls import PendingCalls
 from crdtmesh.engine.engine import Engine
-from crdtmesh.persistence.base import Record
+from crdtmesh.persistence.base import StoreWrite
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.state.entries import operation_sizes
@@ -61,7 +61,7 @@ class NoDeadline:
 async def test_answer_waits_for_what_it_shows_and_not_for_later_updates() -> None:
     written: list[int] = []
 
-    def write(seq: int, records: Sequence[Record]) -> None:
+    def write(seq: int, records: Sequence[StoreWrite]) -> None:
         written.append(seq)
 
     replica = after_load(

@@ -19,7 +19,7 @@ def test_state_and_outbox_calls_of_a_turn_are_one_event() -> None:
     run = replica.apply(update, wall_ms=mesh.wall_ms).event
     assert run is not None
     assert 2 == run.last - run.first + 1
-    assert [CALL] == list(replica.kept_calls())
+    assert [CALL] == list(replica.outbox_calls())
     assert [STOCK] == [view.key for view in replica.entries(STOCK.system)]
 
 
@@ -32,4 +32,4 @@ def test_oversized_outbox_calls_reject_the_whole_event() -> None:
     with pytest.raises(LimitExceeded, match="split it"):
         replica.apply(Update(STOCK, [increment()], companions=left), wall_ms=mesh.wall_ms)
     assert replica.read(STOCK) is None
-    assert [] == list(replica.kept_calls())
+    assert [] == list(replica.outbox_calls())

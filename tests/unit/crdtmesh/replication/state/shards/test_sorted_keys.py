@@ -7,7 +7,7 @@ import pytest
 from crdtmesh.crdts import registry
 from crdtmesh.crdts.core.dots import ReplicaTable
 from crdtmesh.replication.state.entries.events import EntryName
-from crdtmesh.replication.state.shards.entry_table import EntryTable
+from crdtmesh.replication.state.shards.shard_entries import ShardEntries
 from crdtmesh.replication.state.shards.sorted_keys import LEAF_KEYS, SortedKeys
 
 KEYS = [b"%05d" % number for number in range(6 * LEAF_KEYS)]
@@ -41,7 +41,7 @@ def test_paused_reader_gets_each_lasting_key_once() -> None:
 
 
 def test_table_keeps_its_order_across_an_insertion_and_a_deletion() -> None:
-    table, data_type = EntryTable("shop", ReplicaTable()), registry.get("ORSet")
+    table, data_type = ShardEntries("shop", ReplicaTable()), registry.get("ORSet")
     entries = {key: table.make(EntryName(key, "ORSet"), data_type) for key in "dbc"}
     order = table._ordered("ORSet")
     table.make(EntryName("a", "ORSet"), data_type)

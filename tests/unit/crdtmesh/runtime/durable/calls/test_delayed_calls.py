@@ -48,7 +48,10 @@ def test_delayed_call_is_acknowledged_when_on_disk_and_runs_when_due() -> None:
     assert [] == host.take()
     node.advance(1)
     ((columns,),) = node.turns.values()
-    assert ([b"x"], [CallExtra({"trace": "1", OPERATION_METADATA: ANY, SCOPE_METADATA: ""}, STOCK, is_kept=True)]) == (
+    assert (
+        [b"x"],
+        [CallExtra({"trace": "1", OPERATION_METADATA: ANY, SCOPE_METADATA: ""}, STOCK, is_durable=True)],
+    ) == (
         columns.payloads,
         [extra._replace(work=NO_WORK, job_seed="") for _, extra in columns.extras],
     )

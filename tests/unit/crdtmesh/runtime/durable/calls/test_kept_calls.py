@@ -26,7 +26,7 @@ def test_outbox_call_is_stored_with_the_state_of_its_turn() -> None:
     call = node.call(STOCK, "increment")
     node.is_disk_held = True
     answer(host, one(host), after=asks(node, ECHO), did=(Operation("increment", (1,)),))
-    assert 1 == len(list(node.replica.kept_calls()))
+    assert 1 == len(list(node.replica.outbox_calls()))
     assert node.outcome(call) is None
     node.sync()
     assert node.outcome(call) is not None
@@ -37,7 +37,7 @@ def test_refused_turn_stores_no_outbox_call() -> None:
     node, host = keeping()
     node.call(STOCK, "increment")
     answer(host, one(host), after=asks(node, ECHO), did=(Operation("increment", ("x",)),))
-    assert [] == list(node.replica.kept_calls())
+    assert [] == list(node.replica.outbox_calls())
 
 
 def test_outbox_calls_stay_embedded_until_a_majority_confirms_the_state() -> None:
@@ -47,9 +47,9 @@ def test_outbox_calls_stay_embedded_until_a_majority_confirms_the_state() -> Non
     turn = one(host)
     node.is_disk_held = True
     host.answer([(turn.number, TYPE_URL, b"", TurnEffects((), OpaqueState("t", b"1"), asks(node, ECHO)))], [])
-    assert (1, 0) == (len(node.history(TILL_KEY).calls), len(list(node.replica.kept_calls())))
+    assert (1, 0) == (len(node.history(TILL_KEY).calls), len(list(node.replica.outbox_calls())))
     node.sync()
-    assert (0, 1) == (len(node.history(TILL_KEY).calls), len(list(node.replica.kept_calls())))
+    assert (0, 1) == (len(node.history(TILL_KEY).calls), len(list(node.replica.outbox_calls())))
     assert node.outcome(call) is None, "the reply waits until the relayed outbox call is on disk"
     node.sync()
     assert node.outcome(call) is not None
@@ -69,7 +69,7 @@ def test_turn_may_request_more_calls_than_fit_into_one_event() -> None:
         host.answer([(one(host).number, TYPE_URL, b"", effects)], [])
         node.sync()
         assert node.outcome(call) is not None
-    assert 400 == len(set(node.replica.kept_calls()))
+    assert 400 == len(set(node.replica.outbox_calls()))
 
 
 def test_call_that_its_host_started_too_late_is_retried() -> None:
@@ -121,7 +121,7 @@ def test_call_to_a_missing_action_becomes_a_dead_letter_after_a_day() -> None:
 
 def test_calls_that_end_close_together_are_removed_by_one_event() -> None:
     def waiting() -> int:
-        return sum(node.replica.read(key) is not None for key in node.replica.kept_calls())
+        return sum(node.replica.read(key) is not None for key in node.replica.outbox_calls())
 
     node, host = keeping()
     for _ in range(3):

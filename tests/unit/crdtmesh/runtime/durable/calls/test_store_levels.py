@@ -22,7 +22,7 @@ def submit(node, level):
 
 def publish(node, level):
     node.calls += 1
-    broadcast = Broadcast("orders", "", TYPE_URL, b"1", is_kept=True)
+    broadcast = Broadcast("orders", "", TYPE_URL, b"1", is_durable=True)
     node.runtime.at(node.now_ns, node.wall_ms).publishing.send(CALLER, node.calls, SYSTEM, broadcast, level=level)
     node.flush()
     return node.calls

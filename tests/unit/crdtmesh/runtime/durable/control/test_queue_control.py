@@ -92,7 +92,7 @@ def test_full_backlog_of_a_paused_subscriber_without_a_host_refuses_publishers(n
     node.lose(node.connect(definition(ECHO, channels=(Channel("orders", "echo"),))))
     node.runtime._messages.limits.count_max = 1
     set_paused(node, True)
-    publishing = node.runtime.publishing.send, SYSTEM, Broadcast("orders", "", TYPE_URL, b"", is_kept=True), "", ""
+    publishing = node.runtime.publishing.send, SYSTEM, Broadcast("orders", "", TYPE_URL, b"", is_durable=True), "", ""
     node.reply(request(node, *publishing))
     node.advance(40 * DAY_MS)
     assert ErrorCode.LIMIT_REACHED == node.failure(request(node, *publishing)).code

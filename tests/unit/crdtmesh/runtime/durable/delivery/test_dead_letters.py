@@ -29,7 +29,7 @@ def failing(node: Node, host: Host, payload: bytes = b"asked") -> None:
 
 
 def waiting(node: Node) -> list[EntryKey]:
-    return [key for key in node.replica.kept_calls() if node.replica.read(key) is not None]
+    return [key for key in node.replica.outbox_calls() if node.replica.read(key) is not None]
 
 
 def test_failed_call_becomes_a_dead_letter_with_its_reason() -> None:

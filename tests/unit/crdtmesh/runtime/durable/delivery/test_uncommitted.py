@@ -21,7 +21,7 @@ SOURCES = {
 WORK = {
     "call": lambda now_ms: workflow(effects=(effect(ECHO, b"work", scheduled_ms=now_ms),)),
     "job": lambda now_ms: workflow(effects=(effect(ECHO, b"work", scheduled_ms=now_ms, metadata={JOB_METADATA: "j"}),)),
-    "message": lambda now_ms: workflow(broadcast=Broadcast("sales", "", TYPE_URL, b"work", is_kept=True)),
+    "message": lambda now_ms: workflow(broadcast=Broadcast("sales", "", TYPE_URL, b"work", is_durable=True)),
 }
 
 

@@ -88,4 +88,4 @@ def shop_with_stranded_call(ttl_s):
 
 
 def relayed_calls(node):
-    return [key for key in node.replica.kept_calls() if node.replica.read(key)]
+    return [key for key in node.replica.outbox_calls() if node.replica.read(key)]

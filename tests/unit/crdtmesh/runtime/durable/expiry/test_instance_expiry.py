@@ -17,7 +17,7 @@ from crdtmesh.runtime.errors import RegistrationRefused
 from crdtmesh.runtime.events import ExpiryStopped
 from crdtmesh.runtime.registry.stopped_expiries import SHOWN_NS
 from crdtmesh.runtime.state import opaque_state as opaque
-from crdtmesh.runtime.state.history.rows import RowLog
+from crdtmesh.runtime.state.history.view_rows import ViewRowLog
 from crdtmesh.runtime.state.state_lineage import Lineage
 from crdtmesh.runtime.turns.writes.ballot_writes import write_state
 from tests.unit.crdtmesh.runtime.cluster import Cluster
@@ -190,7 +190,7 @@ def test_companion_entry_with_the_type_of_the_state_gets_no_lifetime():
 
 
 def test_lifted_lifetime_does_not_replace_the_rows_of_a_template_that_became_a_projection():
-    lineage = Lineage(rows=RowLog(1, "id"), lifetime=UNLIMITED)
+    lineage = Lineage(rows=ViewRowLog(1, "id"), lifetime=UNLIMITED)
     assert lineage.rows == opaque.lineage_of(opaque.to_plain(opaque.OpaqueState("t", b""), lineage)).rows
 
 

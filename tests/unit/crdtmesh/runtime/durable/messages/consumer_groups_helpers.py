@@ -9,7 +9,7 @@ from tests.unit.crdtmesh.runtime.mesh import CALLER, SYSTEM, TYPE_URL, definitio
 def send(node, *numbers, operation_id=""):
     for number in numbers:
         node.calls += 1
-        broadcast = Broadcast(TOPIC, "", TYPE_URL, str(number).encode(), is_kept=True)
+        broadcast = Broadcast(TOPIC, "", TYPE_URL, str(number).encode(), is_durable=True)
         node.runtime.at(node.now_ns, node.wall_ms).publishing.send(CALLER, node.calls, SYSTEM, broadcast, operation_id)
     node.flush()
     return node.calls

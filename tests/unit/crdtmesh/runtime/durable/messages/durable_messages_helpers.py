@@ -42,7 +42,7 @@ def publish(node: Node, host: Host, payload: bytes, source: ActorAddress = STOCK
     call = node.call(source, "increment" if source == STOCK else "echo")
     (turn,) = host.take()
     host.queue.clear()
-    workflow = Workflow((), Broadcast(TOPIC, "", TYPE_URL, payload, is_kept=True, answers=answers), None)
+    workflow = Workflow((), Broadcast(TOPIC, "", TYPE_URL, payload, is_durable=True, answers=answers), None)
     did = (Operation("increment", (1,)),) if source == STOCK else ()
     state = OpaqueState("t", payload) if source == TILL else None
     host.answer([(turn.number, TYPE_URL, b"", TurnEffects(did, state, workflow))], [])

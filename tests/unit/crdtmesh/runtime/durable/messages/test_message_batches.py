@@ -19,7 +19,7 @@ def subscribed():
 def accept(node, payload=b"1"):
     """Publishes a message without ending the loop iteration."""
     node.calls += 1
-    broadcast = Broadcast(TOPIC, "", TYPE_URL, payload, is_kept=True)
+    broadcast = Broadcast(TOPIC, "", TYPE_URL, payload, is_durable=True)
     node.runtime.at(node.now_ns, node.wall_ms).publishing.send(CALLER, node.calls, SYSTEM, broadcast)
     return node.calls
 

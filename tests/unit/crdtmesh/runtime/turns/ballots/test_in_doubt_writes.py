@@ -49,7 +49,7 @@ def test_outbox_calls_are_relayed_if_the_preempted_activation_has_ended():
     mesh.join("ab", "ac")
     wait(mesh, 8)
     assert b"1x" == writer.reply(call).payload
-    assert (0, 1) == (len(writer.history(TILL_KEY).calls), len(list(writer.replica.kept_calls())))
+    assert (0, 1) == (len(writer.history(TILL_KEY).calls), len(list(writer.replica.outbox_calls())))
 
 
 @pytest.mark.slow
@@ -116,7 +116,7 @@ def test_outbox_calls_are_relayed_after_a_partition_that_outlasted_the_caller():
     mesh.join("ab", "ac")
     wait(mesh, 8)
     assert "1x" == mesh.seen("b")
-    assert (0, 1) == (len(writer.history(TILL_KEY).calls), len(list(writer.replica.kept_calls())))
+    assert (0, 1) == (len(writer.history(TILL_KEY).calls), len(list(writer.replica.outbox_calls())))
 
 
 def test_lost_write_is_not_acknowledged_because_of_an_expired_use_of_its_id():

@@ -89,7 +89,7 @@ def test_confirmed_calls_leave_no_record_and_the_last_one_expires():
 
     assert 6 == mesh.ran[BOOKS]
     assert 1 == records(mesh)
-    mesh.wait(site_work.KEPT_MS + DAY_MS)
+    mesh.wait(site_work.RETAINED_MS + DAY_MS)
     assert 0 == records(mesh)
 
 

@@ -8,7 +8,7 @@ from crdtmesh.common.call_metadata import STREAM_METADATA
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import ONE_WAY_TIMEOUT_MS, CallerId, CallExtra, CallFailure
-from crdtmesh.runtime.records.start_window import SIZE_INITIAL
+from crdtmesh.runtime.model.start_window import SIZE_INITIAL
 from tests.unit.crdtmesh.runtime.mesh import CALLER, ECHO, SYSTEM, Node, Reply, definition
 
 OTHER = CallerId(2)
@@ -158,7 +158,7 @@ def test_quick_calls_are_not_refused_for_the_pace_of_slow_ones() -> None:
     ("timeout_ms", "extra"),
     [
         (ONE_WAY_TIMEOUT_MS, None),
-        (1_000, CallExtra({}, None, is_kept=True)),
+        (1_000, CallExtra({}, None, is_durable=True)),
         (1_000, CallExtra({}, None, hops=1)),
         (1_000, CallExtra({STREAM_METADATA: "next:1"}, None)),
     ],

@@ -2,8 +2,8 @@
 
 import pytest
 
-from crdtmesh.runtime.records import claims
-from crdtmesh.runtime.records.event_window import AHEAD_NS
+from crdtmesh.runtime.model import claims
+from crdtmesh.runtime.model.event_window import AHEAD_NS
 from crdtmesh.runtime.state.history.offsets import INSIDE_MAX, embedded_offsets
 from tests.unit.crdtmesh.runtime.durable.projections.projection_host import (
     RAISES,

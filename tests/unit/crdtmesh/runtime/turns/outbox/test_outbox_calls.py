@@ -61,7 +61,7 @@ def test_stateless_turn_fails_and_stores_nothing_if_one_effect_cannot_be_stored(
     node = keeping()
     effects = effect(MAILER, node.wall_ms), effect(MAILER, node.wall_ms, bytes(4 << 20))
     assert Outcome.NOT_APPLIED == node.failure(turn_with(node, node.connect(*SHOP), ECHO, *effects)).outcome
-    assert [] == list(node.replica.kept_calls())
+    assert [] == list(node.replica.outbox_calls())
 
 
 @pytest.mark.parametrize("is_durable", [False, True])
@@ -80,7 +80,7 @@ def test_message_that_is_too_large_is_not_applied(source, size, subscribers):
     node = keeping()
     shop = node.connect(*SHOP)
     node.connect(*(listening(ActorAddress(SYSTEM, f"bills-{number}")) for number in range(subscribers)))
-    broadcast = Broadcast(TOPIC, "", TYPE_URL, bytes(size), is_kept=True)
+    broadcast = Broadcast(TOPIC, "", TYPE_URL, bytes(size), is_durable=True)
     if source is None:
         node.runtime.publishing.send(CALLER, call := 99, SYSTEM, broadcast)
         node.flush()

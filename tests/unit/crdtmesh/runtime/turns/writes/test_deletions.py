@@ -199,7 +199,7 @@ def test_successor_survives_the_relay_of_the_outbox_calls_of_a_deletion(cluster)
     answer(cluster.hosts["a"], "t")
     cluster.deliver()
     assert "t" == state_at(a)
-    assert 1 == len([key for key in a.replica.kept_calls() if a.replica.read(key)])
+    assert 1 == len([key for key in a.replica.outbox_calls() if a.replica.read(key)])
 
 
 @pytest.mark.parametrize(

@@ -5,7 +5,7 @@ from collections import Counter
 
 import pytest
 
-from crdtmesh.persistence.base import LogRecord, Record
+from crdtmesh.persistence.base import LogRecord, StoreWrite
 from crdtmesh.persistence.errors import CorruptRecord
 from crdtmesh.testing.cluster.world.scheduler import MILLISECOND_NS, SECOND_NS, Scheduler
 from crdtmesh.testing.cluster.world.shapes import DiskShape
@@ -32,7 +32,7 @@ class Bench:
         return [record.data for record in self.store().load() if isinstance(record, LogRecord)]
 
 
-def row(number: int) -> list[Record]:
+def row(number: int) -> list[StoreWrite]:
     return [LogRecord(bytes([number]))]
 
 

@@ -1,4 +1,0 @@
-"""The records of calls, activations, hosts and peers, with their phases and flow control.
-
-An activation changes its phase only as `phases.TRANSITIONS` allows. Read `records` and `phases` first.
-"""
