@@ -7,6 +7,9 @@ incarnations.
 
 from collections.abc import Sequence
 
+lazy from cryptography.exceptions import InvalidTag
+lazy from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+
 from gossip.errors import ConfigError, DecodeError, RejectReason
 from gossip.messages import MessageType
 
@@ -153,8 +156,6 @@ class _Aead:
     def __init__(self, key: bytes) -> None:
         if len(key) not in (16, 24, 32):
             raise ConfigError(f"expected a key of 16, 24 or 32 bytes, got {len(key)}")
-        from cryptography.exceptions import InvalidTag
-        from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
         self._aes = AESGCM(key)
         self._invalid = InvalidTag

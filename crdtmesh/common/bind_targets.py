@@ -1,7 +1,5 @@
 """The values of the setting `bind`: an IP address, a subnet, or the name of an interface."""
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from dataclasses import dataclass

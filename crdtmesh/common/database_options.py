@@ -3,8 +3,6 @@
 No message quotes an option, because a mistyped URL may have its password there.
 """
 
-from __future__ import annotations
-
 import difflib
 import re
 from collections.abc import Collection, Mapping

@@ -5,8 +5,6 @@ Several hosts are separated by commas, as in libpq.
 No message of this module quotes the URL, because it may contain a password.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field

@@ -8,8 +8,6 @@ on what this process has just created, and never because of what a link points t
 affected. If the file system refuses the change, as NFS may, the file stays root's.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import stat

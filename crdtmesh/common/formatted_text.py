@@ -1,7 +1,5 @@
 """Decimals and times, which are stored as text: which texts fit these formats, and how they compare by value."""
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from datetime import UTC, datetime

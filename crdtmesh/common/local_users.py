@@ -8,8 +8,6 @@ answer, every caller is trusted.
 Answers are not cached by address, because gRPC reports no closed connections, and a port can pass to another user.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import functools

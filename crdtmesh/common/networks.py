@@ -1,7 +1,5 @@
 """Network helpers: allow-list entries from settings, listening sockets, and messages for addresses that fail."""
 
-from __future__ import annotations
-
 import ipaddress
 import os
 import re

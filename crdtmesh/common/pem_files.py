@@ -5,8 +5,6 @@ a line, and CI secrets put everything on one line. OpenSSL silently skips text t
 second authority in a file. This module therefore finds the blocks itself, and returns them in OpenSSL's own format.
 """
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import getpass

@@ -3,8 +3,6 @@
 Writers know different fields, so declarations are added to each other, keyword by keyword and at any depth.
 """
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Makes an unknown name in double quotes an error. SQLite would take it for text, but not in backticks."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Converts users' names and values for SQLite, and restricts queries to reading."""
 
-from __future__ import annotations
-
 import math
 import re
 import sqlite3

@@ -8,8 +8,6 @@ is a JSON Schema, of which only the structure is used, with these meanings:
 - `format`: `decimal`, `date-time` and `time` mark strings that SQL compares by value.
 """
 
-from __future__ import annotations
-
 import functools
 import json
 from collections.abc import Iterable, Iterator, Mapping

@@ -5,8 +5,6 @@ which starts a control sequence; or U+202E, which reverses the rest of the line.
 Persian text and composed emoji need them.
 """
 
-from __future__ import annotations
-
 import json
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """The setting `remote`: which actor systems run in other meshes, and at which addresses."""
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from collections.abc import Mapping, Sequence

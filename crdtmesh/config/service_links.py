@@ -6,8 +6,6 @@ of a setting. `docker run --link` adds `CRDTMESH_NAME=/web/crdtmesh` and `CRDTME
 meant as a setting of this node.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Final

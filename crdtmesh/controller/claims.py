@@ -4,8 +4,6 @@ Kubernetes does not let a StatefulSet's claim template change. So the existing c
 then deleted without its pods, and created again. A claim never shrinks and never changes its class.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Conditions in a resource's status, and the Events that report their changes."""
 
-from __future__ import annotations
-
 import contextlib
 import datetime as dt
 import logging

@@ -4,8 +4,6 @@ Each function takes the entries that exist and returns the entries that should e
 something is missing, is due for renewal, or is derived from an argument that has changed. Time is an argument.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import datetime as dt

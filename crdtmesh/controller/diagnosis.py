@@ -1,7 +1,5 @@
 """Names what blocks a host's pods, from Kubernetes' own conditions and Events. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

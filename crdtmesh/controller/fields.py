@@ -1,7 +1,5 @@
 """Typed access to the fields of a resource, with errors that name the field."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Mapping
 from typing import Any, Final, TypeVar

@@ -1,7 +1,5 @@
 """Checks, writes and removes the objects of one `ActorHost`."""
 
-from __future__ import annotations
-
 import datetime as dt
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """Writes the objects that have the controller's label, and sets the finalizers of users' resources."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from crdtmesh.controller import names, quantities

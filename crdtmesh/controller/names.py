@@ -1,7 +1,5 @@
 """Names, labels and ports of the objects that the controller manages."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 Json = dict[str, Any]

@@ -1,7 +1,5 @@
 """Translates resources to Kubernetes objects. Pure: the controller and `crdtmesh controller render` share it."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import json

@@ -1,7 +1,5 @@
 """Reads the state of pods from their Kubernetes objects. Pure."""
 
-from __future__ import annotations
-
 import datetime as dt
 
 from crdtmesh.controller import names

@@ -5,8 +5,6 @@ sends it SIGTERM after the application has ended. It has no `preStop` hook, beca
 while the application still needs the node. The node hands its state over on SIGTERM instead.
 """
 
-from __future__ import annotations
-
 from pathlib import PurePosixPath
 from typing import Final
 

@@ -4,8 +4,6 @@ Two systems of one Kubernetes cluster are connected only if both opt in. A syste
 and a Secret.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """`crdtmesh controller render`: the objects of resources in files, for clusters that run no controller."""
 
-from __future__ import annotations
-
 import datetime as dt
 import json
 import re

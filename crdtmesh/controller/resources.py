@@ -5,8 +5,6 @@ is rejected if ignoring it would be unsafe, such as an access control list, or i
 own formats, such as volumes and probes, are passed through: the API server checks them in a dry run.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field

@@ -5,8 +5,6 @@ can tell such an application from one that is only a client. Its predecessor can
 pod of the same name did. The controller stores these names before it deletes a pod, and `scaling` waits for them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 
 from crdtmesh.controller.scaling import HostSize, Pod, wanted_pods

@@ -4,8 +4,6 @@ kopf's per-object handlers are not used, because voters are chosen for all hosts
 they would store their progress in the users' resources.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

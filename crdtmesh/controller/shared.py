@@ -1,7 +1,5 @@
 """Reconciles what the hosts of a system share: the namespace, the Secrets, discovery and the disruption budget."""
 
-from __future__ import annotations
-
 import contextlib
 import datetime as dt
 from typing import Final

@@ -1,7 +1,5 @@
 """Prepares the start of a node in a pod: turns the voter plan (which pods vote) into this node's settings."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 from pathlib import Path

@@ -8,8 +8,6 @@ grows until the pod runs the current image on its volume, the node leaves, and t
 if the pod and its volume are gone. Like `scaling.decide`, `decide` is level-triggered, and its plan is stored first.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from typing import NamedTuple
 

@@ -5,8 +5,6 @@ passes it to the child process. The other workers wait for the lock, and then fi
 users see their connections close, and the first of them starts a new node on the same data.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import logging

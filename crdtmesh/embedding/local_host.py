@@ -4,8 +4,6 @@ A notebook cell that is run again declares its actors again and opens another ha
 earlier host would keep its activations, so the new host replaces it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import concurrent.futures
 import contextlib

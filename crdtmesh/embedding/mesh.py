@@ -10,8 +10,6 @@ The node is a child process, so your code can block or fork without making other
 processes on this machine that use its name, and exits ten seconds after the last of them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """Describes the program that embeds a node, so that a host can import the actors as that program would."""
 
-from __future__ import annotations
-
 import importlib
 import os
 import secrets

@@ -5,8 +5,6 @@ it only where it is needed. An existing external authority can be used instead, 
 names.
 """
 
-from __future__ import annotations
-
 import datetime as dt
 from dataclasses import dataclass
 from typing import Final

@@ -1,7 +1,5 @@
 """Reads the dates, names and keys of certificates. Like `authority`, it is slow to import."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import hashlib

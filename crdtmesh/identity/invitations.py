@@ -5,8 +5,6 @@ stores a hash of the secret, the remaining uses, and the remaining failed attemp
 response is sent, so a crash may lose a response, but never grants a use twice.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import hmac

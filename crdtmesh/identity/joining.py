@@ -12,8 +12,6 @@ sent.
 Each message is a four-byte length followed by JSON. The port responds only while an invitation is open.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import datetime as dt

@@ -5,8 +5,6 @@ A rotation has three steps, each completed on every node before the next begins:
 is accepted too.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import hashlib

@@ -5,8 +5,6 @@ another cluster grants no access even if the same authority signed it. Names are
 folding or normalisation.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

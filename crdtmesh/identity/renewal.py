@@ -4,8 +4,6 @@ A renewal changes only the dates. Because the key stays, a readmission that name
 write replaces the certificate even if the key has a file of its own.
 """
 
-from __future__ import annotations
-
 import datetime as dt
 import re
 from typing import Final

@@ -15,22 +15,19 @@ miss a certificate that was renewed concurrently.
 `cryptography` is imported only when there are records to check, because that takes a tenth of a second.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from crdtmesh.common.text_files import UnreadableText, decode
 from crdtmesh.identity.errors import IdentityError
 from crdtmesh.identity.files import locked, read_secret, write_secret
 from crdtmesh.identity.names import Name
-
-if TYPE_CHECKING:
-    from crdtmesh.identity.authority import Authority
+lazy from crdtmesh.identity.authority import Authority
+lazy from crdtmesh.identity.certificates import is_signed, public_key_hash
 
 REVOKE: Final = "revoke"
 READMIT: Final = "readmit"
@@ -130,7 +127,6 @@ class RevocationList:
         record = self.record_of(holder)
         if record is None:
             return False
-        from crdtmesh.identity.certificates import public_key_hash
 
         return record.kind == REVOKE or not certificate or record.key_hash != public_key_hash(certificate)
 
@@ -192,8 +188,6 @@ class RevocationList:
 
     def readmit(self, authority: Authority, holder: Name, certificate: bytes) -> None:
         """Signs a readmission for the key of a newly issued certificate, if the list would refuse it."""
-        from crdtmesh.identity.certificates import public_key_hash
-
         if self.bans(holder, certificate):
             self._sign(authority, READMIT, holder.uri, public_key_hash(certificate))
 
@@ -210,7 +204,6 @@ class RevocationList:
         assert not refusals
 
     def _is_authentic(self, record: SignedRevocation) -> bool:
-        from crdtmesh.identity.certificates import is_signed
 
         is_ours = f"{record.subject}/".startswith(f"{self._cluster_uri}/")
         return is_ours and is_signed(record.signed_bytes, record.signature, self._authorities)

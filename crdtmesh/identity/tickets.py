@@ -5,8 +5,6 @@ ticket lists only keys and rights, and never allows more than its application ma
 shared keys and verify with all of them, so tickets stay valid across a key rotation. No I/O.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import functools

@@ -1,7 +1,5 @@
 """The message of a trust exchange (`node.security.trust`): one line of JSON, in both directions. No I/O."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass
 from typing import Any, Final, TypeVar

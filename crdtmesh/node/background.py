@@ -4,8 +4,6 @@ asyncio reports the exception of a task only when the task is awaited or garbage
 it stops, so a failure would otherwise go unnoticed for as long as the node runs.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Coroutine

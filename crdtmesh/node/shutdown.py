@@ -6,8 +6,6 @@ calls, because it cannot tell the calls of these handlers from those of other cl
 waits for those in flight.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Coroutine

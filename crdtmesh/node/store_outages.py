@@ -14,8 +14,6 @@ to recover would then take over the running jobs of the others, and the last wou
 therefore does neither for `RECOVERY_S`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

@@ -11,8 +11,6 @@ A store that fails a step stays for the next starting node, which claims it and 
 of the pool tries, and the database lets one of them succeed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Iterator

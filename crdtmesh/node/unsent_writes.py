@@ -5,8 +5,6 @@ disk of the member that wrote it. Anti-entropy reports which events a peer has. 
 peer may have lost its disk since, so they never suffice for `leave`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 
 from crdtmesh.crdts.core.context import CausalContext

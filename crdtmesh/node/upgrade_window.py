@@ -16,8 +16,6 @@ A node with an older member refuses a latched peer, unless that peer is a member
     n0 latches, and no longer links to n1 and n2.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import Final

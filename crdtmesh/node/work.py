@@ -1,7 +1,5 @@
 """The mesh's jobs, durable calls and durable messages as one node sees them, for `status`, gauges and warnings."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from typing import Final, TypeVar

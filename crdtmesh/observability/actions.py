@@ -1,18 +1,14 @@
 """Metrics of each declared action."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from itertools import accumulate
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from prometheus_client.core import CounterMetricFamily, HistogramMetricFamily
 from prometheus_client.utils import floatToGoString
+lazy from prometheus_client.metrics_core import Metric
 
 from crdtmesh.common.action_counts import BOUNDS_S, ActionCounts
-
-if TYPE_CHECKING:
-    from prometheus_client.metrics_core import Metric
 
 _LABELS: Final = ("system", "actor", "action")
 _BOUNDS: Final = (*map(floatToGoString, BOUNDS_S), "+Inf")

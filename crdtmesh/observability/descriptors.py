@@ -1,7 +1,5 @@
 """File descriptors of this process: each connection and each open file takes one."""
 
-from __future__ import annotations
-
 import contextlib
 import math
 import resource

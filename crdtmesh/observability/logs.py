@@ -4,8 +4,6 @@ A thread writes the lines, so that a slow terminal never stalls the event loop. 
 (text and JSON), and limits for lines that a peer can cause. The CLI calls `configure`, and drivers call `event`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import copy
 import json

@@ -3,8 +3,6 @@
 A test compares these with the events that the code logs at the levels `warning`, `error` and `critical`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Final, NamedTuple

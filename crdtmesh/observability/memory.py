@@ -1,7 +1,5 @@
 """The memory limit of the node's process, and the monitor that evicts idle actors above it."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import logging

@@ -5,8 +5,6 @@ limit among the ancestors is used. Both cgroup v2 (`memory.max`, `memory.high`) 
 read.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

@@ -6,30 +6,26 @@ or text from a request. Only `actions` and `work` name actors, and only a bounde
 The node's counters are read at each scrape. Only durations are recorded as they happen.
 """
 
-from __future__ import annotations
-
 import sys
 import time
 from bisect import bisect_left
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from copy import copy
 from itertools import accumulate
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from prometheus_client import CollectorRegistry, ProcessCollector
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily, InfoMetricFamily
 from prometheus_client.exposition import choose_encoder
 from prometheus_client.registry import Collector
 from prometheus_client.utils import floatToGoString
+lazy from prometheus_client.metrics_core import Metric
 
 from crdtmesh.common.action_counts import ActionCounts
 from crdtmesh.common.operating_system import resident_bytes
 from crdtmesh.observability.actions import action_families
 from crdtmesh.observability.remotes import RemoteRow, remote_families
 from crdtmesh.observability.work import Work, work_families
-
-if TYPE_CHECKING:
-    from prometheus_client.metrics_core import Metric
 
 # OpenTelemetry's recommended buckets for request durations in seconds, plus two smaller buckets for local calls.
 _SECONDS: Final = (0.0005, 0.002, 0.005, 0.01, 0.025, 0.05, 0.075, 0.1, 0.25, 0.5, 0.75, 1, 2.5, 5, 7.5, 10)

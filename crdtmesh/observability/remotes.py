@@ -1,14 +1,10 @@
 """Gauges of the actor systems in other meshes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from prometheus_client.core import GaugeMetricFamily
-
-if TYPE_CHECKING:
-    from prometheus_client.metrics_core import Metric
+lazy from prometheus_client.metrics_core import Metric
 
 
 class RemoteRow(NamedTuple):

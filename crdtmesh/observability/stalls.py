@@ -1,7 +1,5 @@
 """Detects stalls of the event loop, caused by blocking code or by a machine that gives the process no CPU time."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

@@ -9,8 +9,6 @@ older versions. A trace begins at a client, so a call without `traceparent` gets
 A span is named `actor/action`. For an instance that is the template, because backends group and index spans by name.
 """
 
-from __future__ import annotations
-
 import contextlib
 import importlib
 import logging
@@ -19,14 +17,18 @@ import sys
 import threading
 import types
 from collections.abc import Callable, Coroutine, Iterable, Iterator, Mapping
-from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar
+from typing import Any, Final, TypeAlias, TypeVar
+
+lazy from opentelemetry import trace
+lazy from opentelemetry.sdk.resources import OTELResourceDetector, Resource
+lazy from opentelemetry.sdk.trace import TracerProvider
+lazy from opentelemetry.sdk.trace.export import BatchSpanProcessor
+lazy from opentelemetry.trace import Span, StatusCode
+lazy from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
 from crdtmesh.common import call_metadata
 from crdtmesh.observability import logs, trace_variables
 from crdtmesh.observability.call_fields import call_fields
-
-if TYPE_CHECKING:
-    from opentelemetry.trace import Span
 
 _LOG: Final = logging.getLogger(__name__)
 
@@ -89,11 +91,6 @@ def set_up(instance: str) -> Callable[[], None]:
 
 def _export(instance: str, protocol: str) -> Callable[[], None]:
     """Starts the export of spans, and returns the function that ends it."""
-    from opentelemetry import trace
-    from opentelemetry.sdk.resources import OTELResourceDetector, Resource
-    from opentelemetry.sdk.trace import TracerProvider
-    from opentelemetry.sdk.trace.export import BatchSpanProcessor
-
     exporters = importlib.import_module(f"opentelemetry.exporter.otlp.proto.{protocol}.trace_exporter")
     # OTEL_SERVICE_NAME and OTEL_RESOURCE_ATTRIBUTES take precedence.
     own = {"service.name": "crdtmesh", "service.instance.id": instance, **OTELResourceDetector().detect().attributes}
@@ -133,7 +130,6 @@ def calling(
     if not is_on():
         yield metadata
         return
-    from opentelemetry import trace
 
     current = f"-{trace.get_current_span().get_span_context().trace_id:032x}-"
     parent = _context(metadata) if TRACEPARENT in metadata and current not in metadata[TRACEPARENT] else None
@@ -160,7 +156,6 @@ def traced(handler: Callable[..., Any], actor: Actor, action: str, metadata: Map
     """Wraps a handler in a new span, which is the parent of its own calls. Untraced calls are not wrapped."""
     if TRACEPARENT not in metadata:
         return handler
-    from opentelemetry import trace
 
     def run(*arguments: Any) -> Any:
         span = _start(actor, action, metadata, kind=trace.SpanKind.SERVER)
@@ -177,7 +172,6 @@ def traced(handler: Callable[..., Any], actor: Actor, action: str, metadata: Map
 
 
 async def _awaited(handler: Coroutine[Any, Any, Any], span: Span) -> Any:
-    from opentelemetry import trace
 
     with trace.use_span(span, end_on_exit=True):
         return await handler
@@ -217,8 +211,6 @@ class Spans:
 
     def fail(self, failures: Iterable[tuple[int, str]]) -> None:
         """Ends the spans of failed calls, each given with its error code."""
-        from opentelemetry.trace import StatusCode
-
         for number, code in failures:
             if span := self._open.pop(number, None):
                 span.set_status(StatusCode.ERROR, code)
@@ -246,20 +238,16 @@ def _attributes(actor: Actor, action: str, metadata: Mapping[str, str]) -> dict[
 
 
 def _tracer() -> Any:
-    from opentelemetry import trace
 
     return trace.get_tracer("crdtmesh")
 
 
 def _context(metadata: Mapping[str, str]) -> Any:
-    from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
     return TraceContextTextMapPropagator().extract(metadata)
 
 
 def _carried(metadata: Mapping[str, str], span: Span) -> dict[str, str]:
-    from opentelemetry import trace
-    from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
     carried = dict(metadata)
     TraceContextTextMapPropagator().inject(carried, trace.set_span_in_context(span))

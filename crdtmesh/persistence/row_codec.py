@@ -19,13 +19,15 @@ import os
 import secrets
 import zlib
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
+
+lazy from cryptography.exceptions import InvalidTag
+lazy from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+lazy from cryptography.hazmat.primitives.hashes import SHA256
+lazy from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
 from crdtmesh.persistence.backend import Checksums, StoredRow, StoreTable
 from crdtmesh.persistence.errors import CorruptRecord, StoreKeyMissing, shown
-
-if TYPE_CHECKING:
-    from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 StorageKeys = Mapping[str, bytes]
 """Storage keys by their id of eight hexadecimal digits. The first key encrypts, and all keys decrypt."""
@@ -162,7 +164,6 @@ class RowCodec:
         return data
 
     def _decrypted(self, checksum: int, data: bytes, associated: bytes, where: str) -> bytes:
-        from cryptography.exceptions import InvalidTag
 
         try:
             return self._cipher(checksum).decrypt(data[:_NONCE_BYTES], data[_NONCE_BYTES:], associated)
@@ -175,15 +176,11 @@ class RowCodec:
         """Returns the cipher of the data key that a checksum names; raises KeyError if its storage key is unknown."""
         cipher = self._ciphers.get(checksum)
         if cipher is None:
-            from cryptography.hazmat.primitives.ciphers.aead import AESGCM
-
             key_id, salt = divmod(-1 - checksum, 1 << _SALT_BITS)
             cipher = self._ciphers[checksum] = AESGCM(self._derived(f"{key_id:08x}", b"rows" + salt.to_bytes(4, "big")))
         return cipher
 
     def _derived(self, key_id: str, purpose: bytes) -> bytes:
-        from cryptography.hazmat.primitives.hashes import SHA256
-        from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
         return HKDF(SHA256(), length=32, salt=None, info=b"crdtmesh storage " + purpose).derive(self._keys[key_id])
 

@@ -5,8 +5,6 @@ unchanged on the asyncio client. On the blocking client they expose a blocking f
 checkers tell the two apart by the object's mode, `Awaited` or `Blocking`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import weakref

@@ -1,8 +1,6 @@
 # ruff: noqa: ASYNC109 - timeouts here are sent to the node as deadlines
 """Replicated state by key, without an actor: `client.state`."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Sequence
 from dataclasses import dataclass

@@ -5,8 +5,6 @@ kit applies each turn's operations to a real CRDT and sends the value back, as a
 does that for every type, because it has to merge its states with those of other replicas.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final
 

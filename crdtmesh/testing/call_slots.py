@@ -1,7 +1,5 @@
 """The rules by which a node starts the calls of concurrent actors, for the kit that has no node."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Iterable

@@ -1,7 +1,5 @@
 """The two checks of the kit, to be called from a test function."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -8,8 +8,6 @@ is well defined.
 Source of the idea: AntidoteDB's property tests; histories as in Burckhardt et al., POPL 2014.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any, TypeAlias
 

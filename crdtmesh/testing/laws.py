@@ -3,8 +3,6 @@
 Source: Almeida, Shoker, Baquero 2018; decomposition and difference: Enes et al., ICDE 2019.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from crdtmesh.crdts.core import deltas

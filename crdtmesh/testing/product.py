@@ -6,8 +6,6 @@ An operation of a part is named `part.operation`, such as `stock.increment`. The
 Parts are joined separately. Because they have one context, no two parts share a dot.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Final, TypeAlias
 

@@ -1,7 +1,5 @@
 """Hypothesis strategies: operations, steps, worlds and their states. Only this module and `checks` load hypothesis."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Worlds: three replicas of one state that operate, and exchange deltas with loss, repetition and reordering."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Actors of a trial cluster: a shared note, a single seat, invoices, and the tills, orders and price of the load."""
 
-from __future__ import annotations
-
 import os
 from typing import Final
 

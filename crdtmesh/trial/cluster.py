@@ -3,8 +3,6 @@
 All fault state is kept here. A node is only told which peers it can't reach.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -1,7 +1,5 @@
 """A scripted trial: under load, one node is partitioned and another is killed, and then all nodes are compared."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import time

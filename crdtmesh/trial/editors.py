@@ -4,8 +4,6 @@ With the proxy, the web UI needs only one address, even if that address is forwa
 local client, so `ui.server` checks the browser's request first.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import importlib

@@ -1,7 +1,5 @@
 """A three-way merge of plain text, which keeps the edits of both writers. No I/O."""
 
-from __future__ import annotations
-
 from difflib import SequenceMatcher
 from typing import NamedTuple
 

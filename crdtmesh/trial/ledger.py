@@ -4,8 +4,6 @@ A call ends as acknowledged, unknown or refused. Acknowledged updates must be in
 and unknown ones may be.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from itertools import combinations

@@ -6,8 +6,6 @@ killed node once it has restarted with its disk. The entries that all nodes chan
 price) are checked after the nodes have converged.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections import Counter

@@ -1,7 +1,5 @@
 """Runs a node as a local process that can be killed and restarted with its data; for the trial cluster and tests."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

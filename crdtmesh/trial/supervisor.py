@@ -3,8 +3,6 @@
 It queries every node directly, so the web UI shows both sides of a partition and survives the loss of any node.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

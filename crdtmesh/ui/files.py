@@ -1,7 +1,5 @@
 """Serves the static files of the web UI from this package. There is no build step, and no other server is used."""
 
-from __future__ import annotations
-
 import functools
 import hashlib
 import re

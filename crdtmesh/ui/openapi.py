@@ -59,8 +59,6 @@ to a call that an earlier attempt has applied has the header `Crdtmesh-Repeat`:
 ## Requests
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Any, Final, TypeAlias
 from urllib.parse import quote

@@ -5,24 +5,24 @@ A service sees the caller of the HTTP request (`edge.access.current`), so roles 
 imports are deferred until the first request for the web UI.
 """
 
-from __future__ import annotations
-
 import asyncio
 import functools
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Final, Self
+from typing import Any, Final, Self
+
+lazy import grpc.aio
+lazy from google.protobuf.descriptor_pool import DescriptorPool
 
 from crdtmesh.common.durations import Duration, seconds
 from crdtmesh.edge.adapters.json_arguments import ContractTypes
 from crdtmesh.edge.grpc_api.server.server import Service
 from crdtmesh.edge.http_api.routes import Route
-
-if TYPE_CHECKING:
-    from google.protobuf.descriptor_pool import DescriptorPool
-
-    from crdtmesh.sdk.client.watch import WatchEvent
-    from crdtmesh.sdk.errors import CallError
-    from crdtmesh.ui.api import MeshApi
+lazy from crdtmesh.sdk.client.watch import WatchEvent, watch_events, watch_request
+lazy from crdtmesh.sdk.errors import CallError
+lazy from crdtmesh.sdk.transport.multiplex import whole
+lazy from crdtmesh.sdk.transport.unary import call_error, require_success
+lazy from crdtmesh.ui.api import MeshApi
+lazy from crdtmesh.ui.feed import Feed, Source
 
 TIMEOUT_S: Final = 10.0
 
@@ -43,8 +43,6 @@ class OwnPage:
 
     @functools.cached_property
     def _api(self) -> MeshApi:
-        from crdtmesh.ui.api import MeshApi
-        from crdtmesh.ui.feed import Feed, Source
 
         sources = {self._name: Source(self._unary, self._watch, self._find_types, lambda: self._open_follow)}
         return MeshApi(sources, Feed(sources))
@@ -56,11 +54,6 @@ class OwnPage:
         self, method: str, request: Any, timeout: Duration | None = None, *, metadata: Sequence[tuple[str, str]] = ()
     ) -> Any:
         """Calls a unary method of this process, like `sdk.transport.unary.UnaryCalls.call`."""
-        import grpc.aio
-
-        from crdtmesh.sdk.transport.multiplex import whole
-        from crdtmesh.sdk.transport.unary import call_error, require_success
-
         context = _Context(TIMEOUT_S if timeout is None else seconds("timeout", timeout), metadata)
         try:
             response = await self._methods.found[method](whole(request), context)
@@ -76,7 +69,6 @@ class OwnPage:
 
     def _watch(self, system: str, key: str | None = None, *, token: str = "") -> AsyncGenerator[WatchEvent]:
         """Watches a system or a key in this process, like `Client.watch`."""
-        from crdtmesh.sdk.client.watch import watch_events, watch_request
 
         async def open_call(request: Any, _: CallError | None) -> _StreamingCall:
             return _StreamingCall(self._methods.found["State.Watch"], request)
@@ -113,8 +105,6 @@ class _Context:
 
     async def abort(self, code: Any, details: str = "", trailing_metadata: Sequence[tuple[str, str]] = ()) -> None:
         """Ends the call, with the error that a client would see."""
-        import grpc.aio
-
         raise grpc.aio.AioRpcError(code, grpc.aio.Metadata(), grpc.aio.Metadata(*trailing_metadata), details)
 
     def set_trailing_metadata(self, trailing_metadata: Sequence[tuple[str, str]]) -> None:

@@ -1,7 +1,5 @@
 """Rates of actions, computed from two samples of a node's counters."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """The routes of streams in the JSON API, below `/mesh/v1/streams/{system}`."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping

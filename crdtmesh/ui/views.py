@@ -1,7 +1,5 @@
 """Converts a node's responses to JSON: its status, the members, entries and their changes. No I/O."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 from typing import Any

@@ -7,6 +7,7 @@ import msgpack
 from gossip.codec import pack, read_bytes, unpack_map
 from gossip.errors import DecodeError, RejectReason
 from gossip.identity import NodeName, name_bytes
+lazy from gossip.serf.expressions import automaton_for
 
 _BY_NODE = 0
 _BY_TAG = 1
@@ -34,7 +35,6 @@ def matches(item: bytes, *, name: NodeName, tags: Mapping[str, str]) -> bool:
         return name_bytes(name) in _names(item)
     if item[0] != _BY_TAG:
         raise DecodeError(RejectReason.NOT_SUPPORTED, f"filter type {item[0]}")
-    from gossip.serf.expressions import automaton_for  # lazy: rarely needed, and 2.5% of a node's start-up
 
     body = unpack_map(memoryview(item)[1:])
     expression = read_bytes(body, b"Expr", EXPRESSION_SIZE_MAX).decode("utf-8", "replace")

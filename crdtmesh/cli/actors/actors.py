@@ -1,11 +1,8 @@
 """`crdtmesh actors`: lists and manages actors, and spawns instances of templates."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import json
-from typing import TYPE_CHECKING
 
 import click
 
@@ -14,10 +11,8 @@ from crdtmesh.cli.support.client import client_command, split_name
 from crdtmesh.cli.support.padded_columns import echo, echo_table
 from crdtmesh.common.terminal_text import json_text, visible
 from crdtmesh.sdk.entries.json_values import payload_json
-
-if TYPE_CHECKING:
-    from crdtmesh.sdk.client.client import Client
-    from crdtmesh.sdk.client.subscriptions import ChannelMessage
+lazy from crdtmesh.sdk.client.client import Client
+lazy from crdtmesh.sdk.client.subscriptions import ChannelMessage
 
 
 @click.group(name="actors")

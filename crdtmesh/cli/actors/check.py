@@ -1,12 +1,9 @@
 """`crdtmesh actors check`: compares a release with the running mesh before it is deployed."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import json
 import sys
-from typing import TYPE_CHECKING
 
 import click
 
@@ -14,17 +11,16 @@ from crdtmesh.cli.support.client import client_command
 from crdtmesh.cli.support.padded_columns import echo
 from crdtmesh.cli.support.progress import Progress
 from crdtmesh.sdk.errors import DefinitionError
-
-if TYPE_CHECKING:
-    from crdtmesh.sdk.actors.schemas.release_check import Finding
-    from crdtmesh.sdk.actors.system import System
-    from crdtmesh.sdk.client.client import Client
+lazy from crdtmesh.sdk.actors.loading import load_system
+lazy from crdtmesh.sdk.actors.schemas.release_check import Finding, ReleaseCheck
+lazy from crdtmesh.sdk.actors.system import System
+lazy from crdtmesh.sdk.client.client import Client
+lazy from crdtmesh.sdk.client.releases import release_pages
+lazy from crdtmesh.sdk.host.host_session import registration
 
 
 def _loaded(context: click.Context, parameter: click.Parameter, text: str) -> System:
     """Imports the release before the event loop starts, as a host does. What it prints stays out of the report."""
-    from crdtmesh.sdk.actors.loading import load_system
-
     try:
         with contextlib.redirect_stdout(sys.stderr):
             return load_system(text)
@@ -43,10 +39,6 @@ async def command(client: Client, *, output: str, system: System, ignore: tuple[
     that have state or work but are not declared. It lists what it could not check. The exit code is 1 if the release is
     unsafe.
     """
-    from crdtmesh.sdk.actors.schemas.release_check import ReleaseCheck
-    from crdtmesh.sdk.client.releases import release_pages
-    from crdtmesh.sdk.host.host_session import registration
-
     check, progress = ReleaseCheck(system), Progress("states and tasks checked", None, output)
     with contextlib.redirect_stdout(sys.stderr), contextlib.closing(progress):
         async for page in release_pages(client, registration(system)):

@@ -1,7 +1,5 @@
 """The Go and TypeScript projects of `crdtmesh new`, whose hosts a node starts with `--host-command`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import Final, NamedTuple

@@ -1,10 +1,8 @@
 """`crdtmesh history`: prints the events of an actor, one per line."""
 
-from __future__ import annotations
-
 import contextlib
 import json
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
@@ -13,10 +11,8 @@ from crdtmesh.cli.support.padded_columns import echo
 from crdtmesh.cli.support.values import message_fields
 from crdtmesh.common.terminal_text import json_text, visible
 from crdtmesh.sdk.entries.json_values import payload_json
-
-if TYPE_CHECKING:
-    from crdtmesh.sdk.client.client import Client
-    from crdtmesh.sdk.entries.history import HistoryEvent
+lazy from crdtmesh.sdk.client.client import Client
+lazy from crdtmesh.sdk.entries.history import HistoryEvent
 
 
 @click.command(name="history")

@@ -1,9 +1,7 @@
 """`crdtmesh invoke`: calls an action of an actor, and prints the result."""
 
-from __future__ import annotations
-
 import json
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
@@ -15,9 +13,9 @@ from crdtmesh.cli.support.values import call_argument, message_fields
 from crdtmesh.common.terminal_text import json_text, visible
 from crdtmesh.errors import ConfigError
 from crdtmesh.sdk.entries.json_values import payload_json
-
-if TYPE_CHECKING:
-    from crdtmesh.sdk.client.client import Client
+lazy from crdtmesh.sdk.client.client import Client
+lazy from crdtmesh.sdk.errors import CallError, UnknownActor
+lazy from crdtmesh.wire.payloads import PayloadError
 
 
 @click.command(cls=JsonCommand)
@@ -76,9 +74,6 @@ async def command(  # noqa: PLR0913 - one for each option
     A protobuf result is printed with its type in "@type". If neither this command nor the node knows the type, its
     bytes are in "base64". A bytes result is printed in hexadecimal.
     """
-    from crdtmesh.sdk.errors import UnknownActor
-    from crdtmesh.wire.payloads import PayloadError
-
     system, name = split_name(actor)
     value = call_argument(argument)
     if everywhere:
@@ -139,8 +134,6 @@ async def command(  # noqa: PLR0913 - one for each option
 
 async def _everywhere(client: Client, actor: tuple[str, str, str], action: str, value: Any, *, output: str) -> None:
     """Calls an action on every node that hosts the actor, and prints each result. Exits with 1 if any call failed."""
-    from crdtmesh.sdk.errors import CallError
-
     system, name, parent = actor
     found = await client.everywhere(system, name, action, value, parent=parent)
     answers = {node: payload_json(each) for node, each in found.items() if not isinstance(each, CallError)}

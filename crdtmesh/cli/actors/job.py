@@ -1,18 +1,16 @@
 """`crdtmesh job`: the state and the outcome of a job."""
 
-from __future__ import annotations
-
 import json
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
 from crdtmesh.cli.support.client import client_command, fail
 from crdtmesh.cli.support.values import message_fields
 from crdtmesh.common.terminal_text import json_text, visible
-
-if TYPE_CHECKING:
-    from crdtmesh.sdk.client.client import Client
+lazy from crdtmesh.sdk.client.client import Client
+lazy from crdtmesh.sdk.client.jobs import JobStep, ask, error_in
+lazy from crdtmesh.wire.gen.crdtmesh.v1.actors_pb2 import JobRequest
 
 
 @click.command()
@@ -28,9 +26,6 @@ async def command(
 
     crdtmesh submit prints the ID. The result is JSON. The exit code is 1 if the job has failed or was cancelled.
     """
-    from crdtmesh.sdk.client.jobs import JobStep, ask, error_in
-    from crdtmesh.wire.gen.crdtmesh.v1.actors_pb2 import JobRequest
-
     if is_cancelled and is_retried:
         raise click.UsageError("--cancel and --retry exclude each other")
     job: Any = client.job(job_id)

@@ -1,10 +1,8 @@
 """`crdtmesh actors migrate`: rewrites single-writer states in the format of the running release."""
 
-from __future__ import annotations
-
 import contextlib
 import json
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import click
 
@@ -14,10 +12,8 @@ from crdtmesh.cli.support.progress import Progress
 from crdtmesh.common.dropped_fields import field_steps
 from crdtmesh.common.terminal_text import visible
 from crdtmesh.errors import ConfigError
-
-if TYPE_CHECKING:
-    from crdtmesh.sdk.client.client import Client
-    from crdtmesh.sdk.client.migration import Migration
+lazy from crdtmesh.sdk.client.client import Client
+lazy from crdtmesh.sdk.client.migration import Migration, MigrationRefused
 
 _ROLLBACK: Final = (
     "a migration prevents a rollback: earlier releases refuse a state that has passed a newer upcaster, and a dropped "
@@ -46,8 +42,6 @@ async def command(client: Client, *, output: str, target: str, drop: tuple[str, 
 
     crdtmesh actors migrate shop/cart --drop lines.note
     """
-    from crdtmesh.sdk.client.migration import Migration, MigrationRefused
-
     if not target.strip() or not all(map(field_steps, drop)):
         raise ConfigError("expected a name for ACTOR and for each --drop, got an empty text; is a variable not set?")
     if "/" not in target and await client.actors(target):

@@ -1,7 +1,5 @@
 """`crdtmesh new`: creates a project from the templates in the folder `project`."""
 
-from __future__ import annotations
-
 import importlib.util
 import json
 import keyword
@@ -33,6 +31,8 @@ from crdtmesh.cli.actors.templates import (
 )
 from crdtmesh.cli.support.options import format_option
 from crdtmesh.errors import ConfigError
+lazy from crdtmesh.edge.contracts.generators.python_classes import generated
+lazy from crdtmesh.edge.contracts.proto_files import read_protos
 
 # It has the classes of the files that the contract imports.
 _COMMON_PROTOS: Final = "googleapis-common-protos"
@@ -197,9 +197,6 @@ def _classes(contract: bytes) -> dict[Path, str]:
     Raises:
         ConfigError: a package is missing that the project's node needs too.
     """
-    from crdtmesh.edge.contracts.generators.python_classes import generated
-    from crdtmesh.edge.contracts.proto_files import read_protos
-
     if not any(metadata.distributions(name=_COMMON_PROTOS)):
         raise ConfigError(f"--contract needs a further package: pip install {_COMMON_PROTOS}")
     with tempfile.TemporaryDirectory() as folder:

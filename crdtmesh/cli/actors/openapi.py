@@ -1,11 +1,14 @@
 """`crdtmesh openapi`: the OpenAPI document of a contract."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 
 import click
+
+lazy from crdtmesh.edge.contracts.openapi import document
+lazy from crdtmesh.edge.contracts.proto_files import read_protos
+lazy from crdtmesh.edge.contracts.services import methods_of, served
+lazy from crdtmesh.edge.contracts.transcoding import Transcoding
 
 
 @click.command()
@@ -18,11 +21,6 @@ def command(protos: Path, title: str) -> None:
 
     PROTOS is the same as for `up --protos`. No running node is needed.
     """
-    from crdtmesh.edge.contracts.openapi import document
-    from crdtmesh.edge.contracts.proto_files import read_protos
-    from crdtmesh.edge.contracts.services import methods_of, served
-    from crdtmesh.edge.contracts.transcoding import Transcoding
-
     transcoding = Transcoding(read_protos(protos))
     found = document(transcoding, methods_of(served(transcoding)), title=title or protos.resolve().stem)
     click.echo(json.dumps(found, indent=2, ensure_ascii=False))

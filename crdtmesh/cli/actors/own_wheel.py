@@ -4,8 +4,6 @@ crdtmesh is on no package index, so a plain dependency would fail, or install a 
 path from which it was installed does not exist on the project's other machines.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import csv

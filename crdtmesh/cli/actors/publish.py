@@ -1,9 +1,6 @@
 """`crdtmesh publish`: sends a message to a topic."""
 
-from __future__ import annotations
-
 import json
-from typing import TYPE_CHECKING
 
 import click
 
@@ -12,9 +9,7 @@ from crdtmesh.cli.support.client import JsonCommand, client_command, split_name
 from crdtmesh.cli.support.store_level import write_option
 from crdtmesh.cli.support.values import call_argument
 from crdtmesh.errors import ConfigError
-
-if TYPE_CHECKING:
-    from crdtmesh.sdk.client.client import Client
+lazy from crdtmesh.sdk.client.client import Client
 
 
 @click.command(cls=JsonCommand)

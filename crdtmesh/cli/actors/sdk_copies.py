@@ -4,8 +4,6 @@ The SDKs are in no registry, so a plain dependency would fail, or install a stra
 of the checkout does not exist on the project's other machines.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from importlib import metadata

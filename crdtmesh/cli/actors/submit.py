@@ -1,10 +1,7 @@
 """`crdtmesh submit`: submits a job."""
 
-from __future__ import annotations
-
 import json
 import shlex
-from typing import TYPE_CHECKING
 
 import click
 
@@ -14,9 +11,10 @@ from crdtmesh.cli.support.due_times import at_option, delay_option, parse_due
 from crdtmesh.cli.support.store_level import write_option
 from crdtmesh.cli.support.values import call_argument
 from crdtmesh.common.terminal_text import visible
-
-if TYPE_CHECKING:
-    from crdtmesh.sdk.client.client import Client
+lazy from crdtmesh.sdk.client.client import Client
+lazy from crdtmesh.sdk.client.jobs import ask, error_in
+lazy from crdtmesh.sdk.errors import Forbidden, UnknownJob
+lazy from crdtmesh.wire.gen.crdtmesh.v1.actors_pb2 import JobRequest
 
 
 @click.command(cls=JsonCommand)
@@ -90,10 +88,6 @@ async def command(  # noqa: PLR0913 - one for each option
 
 async def _earlier_failure(client: Client, job_id: str) -> str | None:
     """Returns the reason, which may be empty, if a job with this id has failed already; otherwise None."""
-    from crdtmesh.sdk.client.jobs import ask, error_in
-    from crdtmesh.sdk.errors import Forbidden, UnknownJob
-    from crdtmesh.wire.gen.crdtmesh.v1.actors_pb2 import JobRequest
-
     try:
         state = await ask(client.job(job_id), JobRequest(id=job_id, at_once=True))
     except UnknownJob, Forbidden:

@@ -1,19 +1,14 @@
 """`crdtmesh subscriptions`: creates, reads and deletes named subscriptions."""
 
-from __future__ import annotations
-
 import contextlib
 import json
-from typing import TYPE_CHECKING
 
 import click
 
 from crdtmesh.cli.support.client import client_command, fail, split_name
 from crdtmesh.common.terminal_text import json_text, visible
 from crdtmesh.sdk.entries.json_values import payload_json
-
-if TYPE_CHECKING:
-    from crdtmesh.sdk.client.client import Client
+lazy from crdtmesh.sdk.client.client import Client
 
 
 @click.group()

@@ -1,7 +1,5 @@
 """`crdtmesh config show`: prints the effective settings."""
 
-from __future__ import annotations
-
 import json
 
 import click

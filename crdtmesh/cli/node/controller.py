@@ -1,12 +1,12 @@
 """`crdtmesh controller`: the Kubernetes controller, and its translation of resources without a cluster."""
 
-from __future__ import annotations
-
 import importlib.util
 import json
 import os
 from pathlib import Path
 from typing import BinaryIO, Final
+lazy import asyncio
+lazy import logging
 
 import click
 
@@ -15,6 +15,11 @@ from crdtmesh.cli.support.options import format_option
 from crdtmesh.common.operating_system import require_unix
 from crdtmesh.common.terminal_text import visible
 from crdtmesh.errors import ConfigError
+lazy from crdtmesh.cli.node import up
+lazy from crdtmesh.controller import render as rendering
+lazy from crdtmesh.controller import service, sidecar
+lazy from crdtmesh.controller.fields import Rejected
+lazy from crdtmesh.observability import logs
 
 DEFAULT_IMAGE: Final = "crdtmesh"
 
@@ -37,12 +42,8 @@ def run(node_image: str, log_level: str, output: str) -> None:
     """
     require_unix("crdtmesh controller run")
     _require("kopf")
-    import asyncio
-    import logging
 
     os.environ.setdefault("GRPC_VERBOSITY", "none")  # gRPC would log each connection that a starting node refuses
-    from crdtmesh.controller import service
-    from crdtmesh.observability import logs
 
     stop_logs = logs.configure(log_level, as_json=output == "json")
     if log_level != "debug":  # both log every event or probe
@@ -70,8 +71,6 @@ def render(files: tuple[BinaryIO, ...], node_image: str, secrets: Path | None, o
     Needs no cluster. Notes about ignored fields go to standard error.
     """
     _require("yaml")
-    from crdtmesh.controller import render as rendering
-    from crdtmesh.controller.fields import Rejected
 
     if secrets is not None:
         require_unix("--secrets")
@@ -97,8 +96,6 @@ def render(files: tuple[BinaryIO, ...], node_image: str, secrets: Path | None, o
 def node(context: click.Context) -> None:
     """Run the node of a pod. The controller's pods start with this command; it is `up` with the pod's voter plan."""
     require_unix("crdtmesh controller node")
-    from crdtmesh.cli.node import up
-    from crdtmesh.controller import sidecar
 
     os.environ.update(sidecar.settings(os.environ))
     for variable in ("CRDTMESH_VOTERS_MAX", "CRDTMESH_VOTER_PREFERRED"):  # the controller chooses the voters

@@ -1,7 +1,5 @@
 """`crdtmesh demo`: runs three local nodes through a partition and a crash, and checks that they converge."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import json
@@ -10,15 +8,14 @@ import shutil
 import tempfile
 from collections.abc import Awaitable
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import click
 
 from crdtmesh.cli.support.options import format_option
 from crdtmesh.common.operating_system import handling_signals, termination_signals
-
-if TYPE_CHECKING:
-    from crdtmesh.trial.demo import Verdict
+lazy from crdtmesh.errors import StartError
+lazy from crdtmesh.trial.demo import Verdict, run
 
 LOST_SHOWN_MAX: Final = 20
 
@@ -39,9 +36,6 @@ def command(output: str, seconds: float, seed: int | None, keep: bool) -> None:
 
     The exit code is 1 if an acknowledged update is missing or the nodes differ.
     """
-    from crdtmesh.errors import StartError
-    from crdtmesh.trial.demo import run
-
     folder = Path(tempfile.mkdtemp(prefix="crdtmesh-demo-"))
     seed = secrets.randbits(32) if seed is None else seed
     is_json = output == "json"

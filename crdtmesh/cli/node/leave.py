@@ -1,16 +1,12 @@
 """`crdtmesh leave`: the node hands its state over, leaves the voters, and stops."""
 
-from __future__ import annotations
-
 import json
-from typing import TYPE_CHECKING
 
 import click
 
 from crdtmesh.cli.support.client import client_command
-
-if TYPE_CHECKING:
-    from crdtmesh.sdk.client.client import Client
+lazy from crdtmesh.sdk.client.client import Client
+lazy from crdtmesh.sdk.errors import CallTimeout
 
 
 @click.command()
@@ -24,8 +20,6 @@ async def command(client: Client, *, output: str, force: bool) -> None:
 
     A node that cannot pass its writes on refuses to leave, and keeps serving. A cluster's only member may leave.
     """
-    from crdtmesh.sdk.errors import CallTimeout
-
     try:
         await client.leave(force=force)
     except CallTimeout as error:

@@ -3,8 +3,6 @@
 The protocol is that of sd_notify(3): datagrams of `KEY=VALUE` lines. Without the variable nothing is sent.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

@@ -1,11 +1,8 @@
 """`crdtmesh status`: one node's health, peers and systems."""
 
-from __future__ import annotations
-
 import dataclasses
 import datetime as dt
 import json
-from typing import TYPE_CHECKING
 
 import click
 
@@ -13,17 +10,15 @@ from crdtmesh.cli.support.absent_members import absence
 from crdtmesh.cli.support.client import client_command
 from crdtmesh.cli.support.padded_columns import echo, echo_table
 from crdtmesh.common.terminal_text import counted
-
-if TYPE_CHECKING:
-    from crdtmesh.sdk.client.client import Client
-    from crdtmesh.sdk.client.cluster import (
-        MajorityStatus,
-        NodeStatus,
-        PauseStatus,
-        SecurityStatus,
-        StandingStatus,
-        StorageStatus,
-    )
+lazy from crdtmesh.sdk.client.client import Client
+lazy from crdtmesh.sdk.client.cluster import (
+    MajorityStatus,
+    NodeStatus,
+    PauseStatus,
+    SecurityStatus,
+    StandingStatus,
+    StorageStatus,
+)
 
 
 @click.command()

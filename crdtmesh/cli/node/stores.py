@@ -1,11 +1,9 @@
 """`crdtmesh stores`: the stores of a cluster in a database. The commands need no running node."""
 
-from __future__ import annotations
-
 import datetime as dt
 import json
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
@@ -14,9 +12,11 @@ from crdtmesh.cli.support.options import directory_options, format_option, load_
 from crdtmesh.cli.support.padded_columns import echo, echo_table
 from crdtmesh.config.settings import how_to_set
 from crdtmesh.errors import ConfigError
-
-if TYPE_CHECKING:
-    from crdtmesh.persistence.sql.store import SqlOptions
+lazy from crdtmesh.node.data.store_access import DATABASE_NOTE, DatabaseNote, sql_options
+lazy from crdtmesh.persistence.row_codec import key_ids_in
+lazy from crdtmesh.persistence.sql import unheld
+lazy from crdtmesh.persistence.sql.store import SqlOptions
+lazy from crdtmesh.persistence.sql.unheld import delete_named
 
 
 @click.group(name="stores", cls=DefaultGroup, default="list")
@@ -29,9 +29,6 @@ def command() -> None:
 @format_option
 def list_stores(output: str, **options: object) -> None:
     """List the cluster's stores in the database of --store. This is the default subcommand."""
-    from crdtmesh.persistence.row_codec import key_ids_in
-    from crdtmesh.persistence.sql import unheld
-
     listing = unheld.list_stores(_database(options))
     stores: list[dict[str, Any]] = [
         {
@@ -65,8 +62,6 @@ def delete(node: str, force: bool, output: str, **options: object) -> None:
 
     If the node is a voter, remove it first with crdtmesh members remove.
     """
-    from crdtmesh.persistence.sql.unheld import delete_named
-
     database = _database(options)
     if not force:
         raise ConfigError("updates that only this store has would be lost; back it up if in doubt, then add --force")
@@ -86,8 +81,6 @@ def accept_loss(output: str, **options: object) -> None:
     It removes the record of that store from the node's data directory, and does not touch the database. The node then
     catches up with its peers, as after the loss of a disk.
     """
-    from crdtmesh.node.data.store_access import DATABASE_NOTE, DatabaseNote
-
     directory = load_config(options).data_path
     note = DatabaseNote.read(directory)
     if note is None:
@@ -103,7 +96,6 @@ def accept_loss(output: str, **options: object) -> None:
 
 
 def _database(options: Mapping[str, object]) -> SqlOptions:
-    from crdtmesh.node.data.store_access import sql_options
 
     config = load_config(options)
     if config.database is None:

@@ -1,7 +1,5 @@
 """`crdtmesh trial`: a local cluster with a web UI for injecting and healing faults."""
 
-from __future__ import annotations
-
 import asyncio
 import importlib.util
 import random
@@ -15,6 +13,7 @@ import click
 
 from crdtmesh.cli.support.browser import open_option, open_page
 from crdtmesh.common.operating_system import termination_signals
+lazy from crdtmesh.trial.supervisor import Supervisor
 
 PORT_DEFAULT: Final = 9970
 
@@ -44,7 +43,6 @@ def command(size: int, port: int, is_opened: bool, keep: bool) -> None:
 
 
 async def _run(folder: Path, size: int, port: int, *, is_opened: bool) -> None:
-    from crdtmesh.trial.supervisor import Supervisor
 
     stopped = asyncio.Event()
     for number in (signal.SIGINT, *termination_signals()):

@@ -1,18 +1,16 @@
 """`crdtmesh ui`: opens the web UI of a local or remote node in a browser on this machine."""
 
-from __future__ import annotations
-
 import asyncio
-from typing import TYPE_CHECKING
 
 import click
 
 from crdtmesh.cli.support.browser import open_option, open_page
 from crdtmesh.cli.support.client import client_command
 from crdtmesh.common.terminal_text import json_text
-
-if TYPE_CHECKING:
-    from crdtmesh.sdk.client.client import Client
+lazy from crdtmesh.sdk.client.client import Client
+lazy from crdtmesh.ui.api import MeshApi
+lazy from crdtmesh.ui.feed import Feed
+lazy from crdtmesh.ui.server import serving, source_of
 
 
 @click.command()
@@ -29,10 +27,6 @@ async def command(client: Client, *, output: str, port: int, is_opened: bool) ->
 
     crdtmesh ui --endpoint tls:10.0.0.5:9980
     """
-    from crdtmesh.ui.api import MeshApi
-    from crdtmesh.ui.feed import Feed
-    from crdtmesh.ui.server import serving, source_of
-
     sources = {(await client.status()).name: source_of(client)}
     async with serving(MeshApi(sources, Feed(sources)), port) as address:
         click.echo(json_text({"page": address}) if output == "json" else f"{address}   (Ctrl-C ends it)")

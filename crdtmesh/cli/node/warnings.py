@@ -1,10 +1,11 @@
 """`crdtmesh warnings`: explains warnings of the log."""
 
-from __future__ import annotations
-
 import re
 
 import click
+
+lazy from crdtmesh.errors import ConfigError
+lazy from crdtmesh.observability.meanings import meanings
 
 
 @click.command()
@@ -15,9 +16,6 @@ def command(line: tuple[str, ...]) -> None:
     LINE is a log line, an event name such as storage.failed, or a part of a name. Without it, all warnings are shown.
     No running node is needed.
     """
-    from crdtmesh.errors import ConfigError
-    from crdtmesh.observability.meanings import meanings
-
     told = " ".join(line)
     found = [each for each in meanings() if any(told in event or event in told for event in each.events)]
     if not found:

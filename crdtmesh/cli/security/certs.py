@@ -1,11 +1,8 @@
 """`crdtmesh certs`: the authority of a cluster, and certificates that it signs."""
 
-from __future__ import annotations
-
 import datetime as dt
 import secrets
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import click
 
@@ -18,9 +15,8 @@ from crdtmesh.identity.files import read_secret, write_secret
 from crdtmesh.identity.keys import KEY_SIZE_BYTES, encode_keys
 from crdtmesh.identity.names import ROLES, Name, Role, parse
 from crdtmesh.identity.revocations import RevocationList
-
-if TYPE_CHECKING:
-    from crdtmesh.identity.authority import Authority
+lazy from crdtmesh.identity.authority import Authority, expiry, fingerprint, new_request
+lazy from crdtmesh.identity.joining import note_issued
 
 DAYS_MAX = 3_650
 
@@ -37,8 +33,6 @@ def init(output: str, **options: object) -> None:
 
     Run this once per cluster, on the machine that will issue certificates and invitations. Nothing is overwritten.
     """
-    from crdtmesh.identity.authority import Authority, expiry, fingerprint
-
     config = load_config(options)
     folder = config.identity
     if folder.authority.exists():
@@ -101,8 +95,6 @@ def issue(
     The private key and the certificate are written to one file. For a node, that is IDENTITY_DIR/nodes/NAME.pem, where
     `up` looks for it. A revoked name is readmitted, with the new key only.
     """
-    from crdtmesh.identity.authority import expiry, new_request
-
     config = load_config(options)
     authority = load_authority(config)
     holder = name_of(authority, role, config.name if name is None else name)
@@ -133,8 +125,6 @@ def issue(
 
 def _record(config: NodeConfig, authority: Authority, holder: Name, certificate: bytes) -> None:
     """Lists a new certificate as issued, and readmits its holder if the name was revoked."""
-    from crdtmesh.identity.joining import note_issued
-
     note_issued(config.identity, holder, certificate)
     revocations = load_revocations(config)
     if revocations.is_revoked(holder):
@@ -161,8 +151,6 @@ def load_authority(config: NodeConfig) -> Authority:
     Raises:
         IdentityError: the CA's files are missing or unusable, or the CA belongs to another cluster.
     """
-    from crdtmesh.identity.authority import Authority
-
     folder = config.identity
     if not folder.authority_key.exists():
         if folder.authority.exists():

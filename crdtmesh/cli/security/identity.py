@@ -1,7 +1,5 @@
 """Shared by the certificate, key and token commands: the options that select the identity folder, and the output."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Mapping
 from pathlib import Path

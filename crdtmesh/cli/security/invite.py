@@ -1,11 +1,8 @@
 """`crdtmesh invite`: creates a token with which a new machine can join the cluster."""
 
-from __future__ import annotations
-
 import datetime as dt
 import secrets
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import click
 
@@ -13,9 +10,10 @@ from crdtmesh.cli.security.identity import identity_dir_option, show
 from crdtmesh.cli.support.client import client_command
 from crdtmesh.cli.support.options import file_option, load_config
 from crdtmesh.identity.errors import IdentityError
-
-if TYPE_CHECKING:
-    from crdtmesh.sdk.client.client import Client
+lazy from crdtmesh.cli.security.certs import load_authority, name_of
+lazy from crdtmesh.identity.authority import fingerprint
+lazy from crdtmesh.identity.invitations import ALIASES_MAX, ID_SIZE_BYTES, SECRET_SIZE_BYTES, InvitationBook, Token
+lazy from crdtmesh.sdk.client.client import Client
 
 MINUTES_MAX = 7 * 24 * 60
 USES_MAX = 100
@@ -47,10 +45,6 @@ async def command(
     Run this on the machine that has the CA's private key, while its node is running, because that node redeems the
     token. With NAME, the token is valid only for the node with that name, even if it already has a certificate.
     """
-    from crdtmesh.cli.security.certs import load_authority, name_of
-    from crdtmesh.identity.authority import fingerprint
-    from crdtmesh.identity.invitations import ALIASES_MAX, ID_SIZE_BYTES, SECRET_SIZE_BYTES, InvitationBook, Token
-
     status = await client.status()
     config = load_config({"identity_dir": identity_dir, "file": file, "cluster": status.cluster})
     addresses = [listener.removeprefix("join ") for listener in status.listeners if listener.startswith("join ")]

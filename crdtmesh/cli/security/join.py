@@ -1,7 +1,5 @@
 """`crdtmesh join`: redeems an invitation token for this machine's certificate and keys."""
 
-from __future__ import annotations
-
 import asyncio
 import ipaddress
 import shlex
@@ -17,6 +15,10 @@ from crdtmesh.config.settings import NodeConfig
 from crdtmesh.identity.errors import IdentityError
 from crdtmesh.identity.files import IdentityFolder, locked, read_secret, write_secret
 from crdtmesh.identity.revocations import RevocationList
+lazy from crdtmesh.identity import authority
+lazy from crdtmesh.identity.authority import new_request
+lazy from crdtmesh.identity.invitations import Token
+lazy from crdtmesh.identity.joining import redeem
 
 
 @click.command()
@@ -34,10 +36,6 @@ def command(
     If TOKEN is `-`, it is read from standard input. The private key is generated locally and never leaves this machine.
     Afterwards, start the node with the command that is printed.
     """
-    from crdtmesh.identity.authority import new_request
-    from crdtmesh.identity.invitations import Token
-    from crdtmesh.identity.joining import redeem
-
     found = Token.decode(read_input(first_line=True) if token == "-" else token)  # noqa: S105
     config = load_config({"name": name, "identity_dir": identity_dir, "file": file, "cluster": found.cluster})
     if time.time() >= found.expires_s:
@@ -81,8 +79,6 @@ def _check_room(config: NodeConfig, fingerprint: str, *, renew: bool) -> None:
     Raises:
         IdentityError: without `renew`, the folder belongs to another CA, or this node already has a certificate.
     """
-    from crdtmesh.identity import authority
-
     folder = config.identity
     if folder.authority.exists() and authority.fingerprint(folder.authority.read_bytes()) != fingerprint and not renew:
         raise IdentityError(f"{folder.path} has another authority; move it away, name another folder, or add --renew")

@@ -1,11 +1,9 @@
 """`crdtmesh members`: the membership table as one node sees it, and the removal of a node that is gone."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import json
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import click
 
@@ -13,10 +11,9 @@ from crdtmesh.cli.security import revoke
 from crdtmesh.cli.support.absent_members import local_time
 from crdtmesh.cli.support.client import DefaultGroup, client_command
 from crdtmesh.cli.support.padded_columns import echo, echo_table
-
-if TYPE_CHECKING:
-    from crdtmesh.sdk.client.client import Client
-
+lazy from crdtmesh.node.warnings.catalog import Condition
+lazy from crdtmesh.sdk.client.client import Client
+lazy from crdtmesh.sdk.errors import CallError
 
 _FORCED: Final = (
     "forced removal: acknowledged updates that no remaining node has are lost; if the removed nodes "
@@ -83,8 +80,6 @@ async def remove(client: Client, *, output: str, name: str, force: bool) -> None
 
 
 async def _warn_if_incomplete(client: Client, name: str) -> None:
-    from crdtmesh.node.warnings.catalog import Condition
-    from crdtmesh.sdk.errors import CallError
 
     warning = Condition.COPY_INCOMPLETE.says(name=name)
     with contextlib.suppress(CallError):  # the removal has succeeded, and the node has logged the warning

@@ -1,10 +1,8 @@
 """`crdtmesh state explain`: shows the dots, contexts and writers that a node knows for one key."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
@@ -15,10 +13,8 @@ from crdtmesh.cli.support.values import message_fields
 from crdtmesh.common.entry_keys import split_entry_key
 from crdtmesh.common.terminal_text import entry_text, json_text
 from crdtmesh.sdk.entries.json_values import plain_json
-
-if TYPE_CHECKING:
-    from crdtmesh.sdk.client.client import Client
-    from crdtmesh.sdk.client.cluster import EntryWrite, Explanation
+lazy from crdtmesh.sdk.client.client import Client
+lazy from crdtmesh.sdk.client.cluster import EntryWrite, Explanation, plain_write
 
 Intervals = tuple[tuple[int, int], ...]
 
@@ -80,7 +76,6 @@ def _write_row(write: EntryWrite) -> tuple[str, ...]:
 
 
 def _plain(found: Explanation) -> dict[str, Any]:
-    from crdtmesh.sdk.client.cluster import plain_write
 
     fields = {
         **dataclasses.asdict(found),

@@ -1,11 +1,8 @@
 """`crdtmesh import`: copies the data of another system into the running mesh."""
 
-from __future__ import annotations
-
 import json
 from contextlib import closing
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import click
 
@@ -15,9 +12,9 @@ from crdtmesh.cli.support.padded_columns import echo
 from crdtmesh.common.database_urls import DatabaseUrl
 from crdtmesh.common.terminal_text import visible
 from crdtmesh.errors import ConfigError
-
-if TYPE_CHECKING:
-    from crdtmesh.sdk.client.client import Client
+lazy from crdtmesh.cli.state.spawn_import.passes import run_import
+lazy from crdtmesh.cli.state.spawn_import.plan import ParentRule, Plan
+lazy from crdtmesh.sdk.client.client import Client
 
 
 @click.group(name="import")
@@ -58,9 +55,6 @@ async def spawn(
 
     A PATTERN is a state's type, an actor's NAME or SYSTEM/NAME with the wildcards * and ?, or id:NUMBER for one row.
     """
-    from crdtmesh.cli.state.spawn_import.passes import run_import
-    from crdtmesh.cli.state.spawn_import.plan import ParentRule, Plan
-
     database = _database(url)
     with closing(Plan([ParentRule.parse(text) for text in parents], skips)) as plan:
         report = await run_import(client, load_config(files), database, plan, is_dry_run=dry_run, output=output)

@@ -1,12 +1,10 @@
 """`crdtmesh lock`: runs a command while it holds a lock, as `flock` does on one machine."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
 import signal
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import click
 
@@ -14,9 +12,9 @@ from crdtmesh.cli.support.client import client_command, fail, seconds, seconds_o
 from crdtmesh.cli.support.wrappers import WrapperCommand
 from crdtmesh.common.operating_system import handling_signals, termination_signals
 from crdtmesh.errors import ConfigError
-
-if TYPE_CHECKING:
-    from crdtmesh.sdk.client.client import Client
+lazy from crdtmesh.cli.state.process_tree import new_tree
+lazy from crdtmesh.sdk.client.client import Client
+lazy from crdtmesh.sdk.errors import LockLost, LockTaken
 
 TOKEN_VARIABLE: Final = "CRDTMESH_LOCK_TOKEN"  # noqa: S105 - the name of a variable
 
@@ -44,8 +42,6 @@ async def command(
     with it, including background processes. The exit code is the command's, or 1 if the lock was not acquired in time
     or was lost.
     """
-    from crdtmesh.sdk.errors import LockLost, LockTaken
-
     system, lock = split_name(name)
     wait_s = None if wait is None else seconds_or_zero("--wait", wait)
     try:
@@ -58,8 +54,6 @@ async def command(
 
 async def _run(command_line: tuple[str, ...], token: int) -> int:
     """Runs a command and returns its exit code. Terminates it on cancellation, SIGTERM or SIGHUP."""
-    from crdtmesh.cli.state.process_tree import new_tree
-
     tree = new_tree()
     environment = {**os.environ, TOKEN_VARIABLE: str(token), tree.marker: "1"}
     is_ending = False

@@ -4,8 +4,6 @@ A large entry takes several updates. Until the last one, a marker counts those t
 tell a partial entry from one whose writers have removed something, and repeats at most one update.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from enum import Enum, auto
 from functools import cached_property

@@ -8,8 +8,6 @@ A process that is killed just before the command starts also leaves a claim. A p
 lock would not help: making it permanent takes a second write, and a kill right after that write has the same effect.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
@@ -21,7 +19,7 @@ import signal
 import socket
 from collections.abc import Mapping
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import click
 
@@ -31,11 +29,10 @@ from crdtmesh.cli.support.wrappers import WrapperCommand
 from crdtmesh.common.operating_system import handling_signals, termination_signals
 from crdtmesh.common.terminal_text import visible
 from crdtmesh.errors import ConfigError
-
-if TYPE_CHECKING:
-    from crdtmesh.crdts.core.values import PlainValue
-    from crdtmesh.sdk.client.client import Client
-    from crdtmesh.sdk.entries.swaps import Swapped
+lazy from crdtmesh.crdts.core.values import PlainValue
+lazy from crdtmesh.sdk.client.client import Client
+lazy from crdtmesh.sdk.entries.swaps import Swapped
+lazy from crdtmesh.sdk.errors import CallError
 
 KEY_PREFIX: Final = "once/"
 """Prefix of the keys of claims, which keeps them apart from an actor of the same name."""
@@ -118,8 +115,6 @@ class _Claims:
             CallError: all attempts failed, for example without a majority. Its outcome is unknown if that of any
                 attempt was, because the value may then have been written.
         """
-        from crdtmesh.sdk.errors import CallError
-
         operation_id = secrets.token_hex(16)
         may_be_written = False
         for attempts_left in reversed(range(_ATTEMPTS)):
@@ -141,8 +136,6 @@ class _Claims:
 
     async def give_back(self, claim: PlainValue, before: PlainValue) -> None:
         """Restores the value that a claim replaced, if the claim was written and the mesh is reachable."""
-        from crdtmesh.sdk.errors import CallError
-
         with contextlib.suppress(CallError, TimeoutError):
             async with asyncio.timeout(_GIVING_BACK_S):
                 await self.write(claim, before)
@@ -170,7 +163,6 @@ async def _run(command_line: tuple[str, ...]) -> int:
 
 
 async def _record_exit(claims: _Claims, claim: Mapping[str, str], code: int) -> None:
-    from crdtmesh.sdk.errors import CallError
 
     clock = asyncio.get_running_loop().time
     until, is_told = clock() + _RECORD_TIMEOUT_S, False

@@ -1,35 +1,27 @@
 """Warns that a command has shown states in an earlier format than the running release's."""
 
-from __future__ import annotations
-
 import contextlib
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING
 
 from crdtmesh.cli.support.padded_columns import echo
 from crdtmesh.common.terminal_text import visible
 from crdtmesh.sdk.errors import CallError
-
-if TYPE_CHECKING:
-    from crdtmesh.sdk.client.client import Client
-    from crdtmesh.sdk.state import StateEntry
+lazy from crdtmesh.sdk.client.client import Client
+lazy from crdtmesh.sdk.entries.read_values import decoded_state
+lazy from crdtmesh.sdk.sql.declared_actors import declared_actor, migration_notice, owner_of, type_url_of
+lazy from crdtmesh.sdk.state import StateEntry
+lazy from crdtmesh.wire.gen.crdtmesh.v1.actors_pb2 import ListActorsRequest
 
 
 def warn_of_outdated(counts: Mapping[str, int], system: str) -> None:
     """Prints how many states of each actor await migration."""
-    from crdtmesh.sdk.sql.declared_actors import migration_notice
-
     for owner, count in sorted(counts.items()):
         echo(f"warning: {visible(migration_notice(count, f'{system}/{owner}'))}", err=True)
 
 
 async def warn_of_outdated_entries(client: Client, system: str, entries: Sequence[StateEntry]) -> None:
     """Warns of the entries that are printed as stored, although a running host would read them differently."""
-    from crdtmesh.sdk.entries.read_values import decoded_state
-    from crdtmesh.sdk.sql.declared_actors import declared_actor, owner_of, type_url_of
-    from crdtmesh.wire.gen.crdtmesh.v1.actors_pb2 import ListActorsRequest
-
     states = [entry for entry in entries if type_url_of(entry.value)]
     if not states:
         return

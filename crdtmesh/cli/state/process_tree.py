@@ -3,8 +3,6 @@
 If the process that holds the lock is killed, the lock soon passes to another holder, so a guard then ends the command.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -14,6 +12,7 @@ import sys
 from abc import ABC, abstractmethod
 from pathlib import Path
 from typing import Final
+lazy import ctypes
 
 from crdtmesh.common import processes
 
@@ -95,7 +94,6 @@ class _AdoptedTree(ProcessTree):
     """
 
     def __init__(self) -> None:
-        import ctypes
 
         ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
         super().__init__()

@@ -1,9 +1,7 @@
 """`crdtmesh state reclaim`: frees the stock that members held when they were removed, replaced or restored."""
 
-from __future__ import annotations
-
 import json
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import click
 
@@ -11,10 +9,8 @@ from crdtmesh.cli.support.client import client_command
 from crdtmesh.cli.support.padded_columns import echo, echo_table
 from crdtmesh.cli.support.progress import Progress
 from crdtmesh.common.terminal_text import entry_text
-
-if TYPE_CHECKING:
-    from crdtmesh.sdk.client.client import Client
-    from crdtmesh.wire.gen.crdtmesh.v1.cluster_pb2 import ReclaimResponse
+lazy from crdtmesh.sdk.client.client import Client
+lazy from crdtmesh.wire.gen.crdtmesh.v1.cluster_pb2 import ReclaimRequest, ReclaimResponse
 
 _CAUTION: Final = (
     "a missing node may have sold some of this stock offline or after its backup, and those items would be sold again: "
@@ -34,8 +30,6 @@ async def command(client: Client, *, output: str, dry_run: bool) -> None:
 
     A missing node may have sold some of its stock offline. Those items are then sold twice.
     """
-    from crdtmesh.wire.gen.crdtmesh.v1.cluster_pb2 import ReclaimRequest, ReclaimResponse
-
     total = ReclaimResponse()
     progress = Progress("counters", None, output)
     try:

@@ -1,7 +1,5 @@
 """Describes what an entry loses if `crdtmesh state restore` gives it its saved value."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple

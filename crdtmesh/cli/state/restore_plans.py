@@ -1,7 +1,5 @@
 """Splits the operations that restore an entry into updates that a node accepts."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Final
 

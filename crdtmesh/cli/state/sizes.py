@@ -1,22 +1,18 @@
 """`crdtmesh table list` and `crdtmesh stream list`."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
 from crdtmesh.cli.support.client import client_command
 from crdtmesh.cli.support.padded_columns import echo, echo_table
 from crdtmesh.common.entry_keys import MESH_SYSTEM
+lazy from crdtmesh.sdk.client.client import Client
 lazy from crdtmesh.sdk.entries.sizes import streams_of, tables_of
 lazy from crdtmesh.sdk.errors import InvalidRequest
-
-if TYPE_CHECKING:
-    from crdtmesh.sdk.client.client import Client
-    from crdtmesh.sdk.transport.unary import Unary
+lazy from crdtmesh.sdk.transport.unary import Unary
 
 type _Lister = Callable[[Unary, str], Awaitable[list[dict[str, Any]]]]
 

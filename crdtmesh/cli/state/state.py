@@ -1,13 +1,11 @@
 """`crdtmesh state`: replicated state by key, without an actor."""
 
-from __future__ import annotations
-
 import dataclasses
 import difflib
 import json
 import os
 import unicodedata
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import click
 
@@ -36,10 +34,12 @@ from crdtmesh.common.terminal_text import visible
 from crdtmesh.errors import ConfigError
 from crdtmesh.sdk.entries.json_values import plain_json
 from crdtmesh.sdk.transport.refs import ActorRef
-
-if TYPE_CHECKING:
-    from crdtmesh.sdk.client.client import Client
-    from crdtmesh.sdk.state import EntryUpdate, Session, StateEntry
+lazy from crdtmesh.common.levels import LevelInvalid
+lazy from crdtmesh.crdts.core.operations import Operation
+lazy from crdtmesh.replication.levels import parse_level
+lazy from crdtmesh.sdk.client.client import Client
+lazy from crdtmesh.sdk.errors import CallError
+lazy from crdtmesh.sdk.state import EntryUpdate, Session, StateEntry
 
 # Comparing a key costs about 5 µs, and a page of entries is one message.
 KEYS_COMPARED_MAX: Final = 100
@@ -182,8 +182,6 @@ async def update(  # noqa: PLR0913 - one for each option
     If the level of --write is not reached within --timeout, the outcome is unknown: the update remains applied and is
     replicated later.
     """
-    from crdtmesh.crdts.core.operations import Operation
-
     system, name = split_name(key)
     if not operation and ttl is None:
         raise ConfigError("OPERATION: expected an operation name or --ttl, got neither")
@@ -272,7 +270,6 @@ async def batch(
 
 
 async def _for_node(client: Client, system: str, update: EntryUpdate) -> EntryUpdate:
-    from crdtmesh.crdts.core.operations import Operation
 
     entry = ActorRef(system, update.key, update.parent)
     given = [update.operations] if isinstance(update.operations, Operation) else update.operations
@@ -300,9 +297,6 @@ def _batch(rows: Any, parent: str) -> list[EntryUpdate]:
     Raises:
         ConfigError: the JSON is not a list of updates.
     """
-    from crdtmesh.crdts.core.operations import Operation
-    from crdtmesh.sdk.state import EntryUpdate
-
     found: dict[tuple[str, str], list[Operation]] = {}
     for number, row in enumerate(rows if isinstance(rows, list) else [rows], 1):
         if not isinstance(row, list) or len(row) < 3 or not all(isinstance(part, str) for part in row[:3]):
@@ -318,8 +312,6 @@ def _batch(rows: Any, parent: str) -> list[EntryUpdate]:
 
 def _session(system: str, tokens: tuple[str, ...]) -> Session:
     """A session that has seen the updates of these tokens."""
-    from crdtmesh.sdk.state import Session
-
     session = Session()
     for token in tokens:
         session.saw(system, token, before=())
@@ -334,8 +326,6 @@ def check_level(option: str, text: str | None) -> None:
     """
     if not text:
         return
-    from crdtmesh.common.levels import LevelInvalid
-    from crdtmesh.replication.levels import parse_level
 
     try:
         parse_level(text)
@@ -345,8 +335,6 @@ def check_level(option: str, text: str | None) -> None:
 
 async def _filled_systems(client: Client, system: str) -> str:
     """Returns a hint that names other systems with entries, because the user may have omitted the system."""
-    from crdtmesh.sdk.errors import CallError
-
     try:
         found = (await client.status()).systems
     except CallError:

@@ -1,9 +1,7 @@
 """`crdtmesh state compare-and-set` and `crdtmesh state swap`: writes to linearizable registers."""
 
-from __future__ import annotations
-
 import json
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
@@ -20,10 +18,8 @@ from crdtmesh.cli.support.client import (
 from crdtmesh.cli.support.values import typed
 from crdtmesh.sdk.entries.json_values import plain_json, shown
 from crdtmesh.sdk.transport.refs import ActorRef
-
-if TYPE_CHECKING:
-    from crdtmesh.sdk.client.client import Client
-    from crdtmesh.sdk.entries.swaps import Swapped
+lazy from crdtmesh.sdk.client.client import Client
+lazy from crdtmesh.sdk.entries.swaps import Swapped
 
 _ttl_option = click.option(
     "--ttl", metavar="TIME", help="Time to live, such as 90s or 15m, or never. Default: unchanged."

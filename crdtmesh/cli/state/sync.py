@@ -1,21 +1,18 @@
 """`crdtmesh sync`: waits until the connected node has every member's earlier writes."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 import time
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import click
 
 from crdtmesh.cli.support.absent_members import local_time
 from crdtmesh.cli.support.client import client_command, fail
 from crdtmesh.cli.support.padded_columns import echo
-
-if TYPE_CHECKING:
-    from crdtmesh.sdk.client.client import Client
-    from crdtmesh.wire.gen.crdtmesh.v1.cluster_pb2 import Member, SyncResponse
+lazy from crdtmesh.sdk.client.client import Client
+lazy from crdtmesh.sdk.client.sync import missing_in
+lazy from crdtmesh.wire.gen.crdtmesh.v1.cluster_pb2 import Member, SyncRequest, SyncResponse
 
 # How long the node waits before it reports its progress.
 _STEP_MS: Final = 1_000
@@ -29,8 +26,6 @@ async def command(client: Client, *, output: str) -> None:
     Run it at the node where you will read the results. It waits for all members, whether or not they vote. They need
     not be present at the same time. After --timeout it names the missing members, and exits with 1.
     """
-    from crdtmesh.sdk.client.sync import missing_in
-
     response = await _follow(client, shows_progress=output != "json")
     if output == "json":
         missing = [dataclasses.asdict(member) for member in missing_in(response)]
@@ -47,8 +42,6 @@ async def command(client: Client, *, output: str) -> None:
 
 async def _follow(client: Client, *, shows_progress: bool) -> SyncResponse:
     """Returns the last response. Meanwhile it prints each change of a member's state on standard error."""
-    from crdtmesh.wire.gen.crdtmesh.v1.cluster_pb2 import SyncRequest
-
     until_s, token = time.monotonic() + client.timeout, ""
     shown: dict[str, str] = {}
     while True:

@@ -1,20 +1,18 @@
 """`crdtmesh table formats`: shows and corrects what the writers of a table have declared about its fields."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 import click
 
 from crdtmesh.cli.support.client import client_command, fail, split_name
 from crdtmesh.cli.support.padded_columns import echo, echo_table
 from crdtmesh.errors import ConfigError
-
-if TYPE_CHECKING:
-    from crdtmesh.common.row_schemas import Schema
-    from crdtmesh.sdk.client.client import Client
+lazy from crdtmesh.common.row_schemas import Schema
+lazy from crdtmesh.crdts.maps.row import ROW_TYPE
+lazy from crdtmesh.sdk.client.client import Client
+lazy from crdtmesh.sdk.entries.many_updates import table_formats, update_many
+lazy from crdtmesh.wire.gen.crdtmesh.v1.actors_pb2 import ListActorsRequest
 
 
 @click.command(name="formats")
@@ -35,8 +33,6 @@ async def show_formats(client: Client, *, output: str, name: str, changes: tuple
     SQL compares decimals and times by value. No row is changed. A program that still declares another format restores
     it when it next connects.
     """
-    from crdtmesh.sdk.entries.many_updates import table_formats, update_many
-
     system, table = split_name(name)
     given = {field.strip(): kind.strip() for field, _, kind in (each.rpartition("=") for each in changes)}
     if "" in given:
@@ -64,9 +60,6 @@ async def show_formats(client: Client, *, output: str, name: str, changes: tuple
 
 async def declared_schemas(client: Client, system: str, table: str) -> dict[str, Schema]:
     """Returns the stored schema of each declared field of a table."""
-    from crdtmesh.crdts.maps.row import ROW_TYPE
-    from crdtmesh.wire.gen.crdtmesh.v1.actors_pb2 import ListActorsRequest
-
     found = await client.unary("Actors.List", ListActorsRequest(system=system, no_wait=True))
     texts = [each.state_formats[0] for each in found.stored if (each.id.name, each.state_type) == (table, ROW_TYPE)]
     return json.loads(texts[0])["schema"]["properties"] if texts else {}

@@ -1,10 +1,8 @@
 """`crdtmesh state watch`: follows replicated state, one line for each change."""
 
-from __future__ import annotations
-
 import contextlib
 import json
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
@@ -13,11 +11,9 @@ from crdtmesh.cli.support.values import message_fields, readable_with
 from crdtmesh.common.terminal_text import entry_text
 from crdtmesh.errors import ConfigError
 from crdtmesh.sdk.entries.json_values import plain_json, shown
-
-if TYPE_CHECKING:
-    from crdtmesh.sdk.client.client import Client
-    from crdtmesh.sdk.client.watch import WatchEvent
-    from crdtmesh.sdk.entries.message_fields import MessageFields
+lazy from crdtmesh.sdk.client.client import Client
+lazy from crdtmesh.sdk.client.watch import SetChange, WatchEvent
+lazy from crdtmesh.sdk.entries.message_fields import MessageFields
 
 
 @click.command(name="watch")
@@ -79,7 +75,6 @@ async def command(
 
 
 def _plain(event: WatchEvent) -> dict[str, Any]:
-    from crdtmesh.sdk.client.watch import SetChange
 
     fields: dict[str, Any] = {"event": event.kind}
     if event.reason:
@@ -119,7 +114,6 @@ async def _line(event: WatchEvent, messages: MessageFields) -> str:
 
 
 async def _what(event: WatchEvent, messages: MessageFields) -> str:
-    from crdtmesh.sdk.client.watch import SetChange
 
     async def text(value: Any, type_name: str = "") -> str:
         return await readable_with(messages, type_name, value)

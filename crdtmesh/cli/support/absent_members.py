@@ -1,16 +1,12 @@
 """Names the members that have no link to the queried node, whose latest writes it may lack."""
 
-from __future__ import annotations
-
 import contextlib
 import datetime as dt
-from typing import TYPE_CHECKING
 
 from crdtmesh.cli.support.padded_columns import echo
-
-if TYPE_CHECKING:
-    from crdtmesh.sdk.client.client import Client
-    from crdtmesh.sdk.client.cluster import Member
+lazy from crdtmesh.sdk.client.client import Client
+lazy from crdtmesh.sdk.client.cluster import Member
+lazy from crdtmesh.sdk.errors import CallError
 
 
 def local_time(at_ms: int) -> str:
@@ -26,8 +22,6 @@ def absence(member: Member) -> str:
 
 async def note_absent_members(client: Client) -> None:
     """Names the absent members on standard error, so that the command's output stays the same."""
-    from crdtmesh.sdk.errors import CallError
-
     with contextlib.suppress(CallError):  # the command's own requests report an outage
         for member in await client.members():
             if member.is_absent:

@@ -1,9 +1,8 @@
 """Opens a page in the browser of the user who runs a command."""
 
-from __future__ import annotations
-
 import contextlib
 from typing import Final
+lazy import webbrowser
 
 import click
 
@@ -16,8 +15,6 @@ open_option: Final = click.option(
 
 def open_page(address: str, *, is_wanted: bool) -> None:
     """Shows a page, unless there is only a terminal, which a text browser would take over."""
-    import webbrowser
-
     if is_wanted and has_display():
         with contextlib.suppress(webbrowser.Error):
             webbrowser.open(address)

@@ -1,7 +1,5 @@
 """Support for commands that call a node: connecting with a timeout, parsing arguments, and reporting errors."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import json
@@ -22,6 +20,9 @@ from crdtmesh.common.terminal_text import visible
 from crdtmesh.common.text_files import MARK, UnreadableText, decode
 from crdtmesh.config.sources import own_endpoint
 from crdtmesh.errors import ConfigError
+lazy from crdtmesh.sdk.errors import NotConnected, NotTrusted
+lazy from crdtmesh.sdk.transport.connect_failures import NodeTooOld, UnresolvedName
+lazy from crdtmesh.sdk.transport.connection import open_channel
 
 TIMEOUT_DEFAULT_S: Final = 10.0
 
@@ -274,10 +275,6 @@ async def _wait_for_node(address: str, timeout_s: float, *, is_told: bool) -> No
     Raises:
         CallError: no node answers in time, or it refuses this client.
     """
-    from crdtmesh.sdk.errors import NotConnected, NotTrusted
-    from crdtmesh.sdk.transport.connect_failures import NodeTooOld, UnresolvedName
-    from crdtmesh.sdk.transport.connection import open_channel
-
     loop = asyncio.get_running_loop()
     began_at = tried_at = loop.time()
     refusal: NotConnected | None = None

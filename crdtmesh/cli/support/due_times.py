@@ -1,7 +1,5 @@
 """`--at` and `--delay`: when a delayed call or a job is due."""
 
-from __future__ import annotations
-
 import re
 from datetime import UTC, datetime, timedelta
 from typing import Final
@@ -10,6 +8,7 @@ import click
 
 from crdtmesh.cli.support.client import seconds_or_zero
 from crdtmesh.errors import ConfigError
+lazy from crdtmesh.sdk.transport.times import DELAY_S_MAX
 
 at_option: Final = click.option(
     "--at", metavar="TIME", help="Run it at this time: ISO 8601, in local time unless it has a zone."
@@ -39,7 +38,6 @@ def parse_due(at: str | None, delay: str | None) -> tuple[datetime | None, float
 
 
 def _parse_delay(text: str) -> float:
-    from crdtmesh.sdk.transport.times import DELAY_S_MAX
 
     delay_s = seconds_or_zero("--delay", text)
     if delay_s > DELAY_S_MAX:

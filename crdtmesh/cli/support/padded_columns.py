@@ -1,7 +1,5 @@
 """Plain tables: columns padded with spaces, so that `awk` and people read the same."""
 
-from __future__ import annotations
-
 import unicodedata
 from collections.abc import Sequence
 from typing import Final

@@ -7,8 +7,6 @@ User code never runs in the node's process, because a blocking handler must not 
 connects to the node's Unix socket like any other host.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

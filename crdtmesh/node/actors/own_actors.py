@@ -1,7 +1,5 @@
 """Start of a node's own actors (`--actors` and `--host-command`): from their processes to their registration."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

@@ -1,7 +1,5 @@
 """The restart policy for the hosts that a node starts. `host_process` and `command_host` supply the processes."""
 
-from __future__ import annotations
-
 import abc
 import asyncio
 import logging

@@ -7,8 +7,6 @@ The owner is chosen among the reachable voters. A node that is away for weeks th
 gets the compacted document when it returns. Two owners on both sides of a partition are harmless.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Any, Final

@@ -5,8 +5,6 @@ one write with a clock that was far ahead, delayed calls would run early. While 
 the time by which work was last due. A node whose clock was always right has no such file.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from typing import Final

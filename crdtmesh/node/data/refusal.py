@@ -4,8 +4,6 @@ The refusal is stored, because a supervisor restarts the node. Until it met a pe
 acknowledge updates that can never be merged.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import shlex

@@ -3,8 +3,6 @@
 Secrets are not settings. They come from files or from the environment, so `config show` and `status` never show them.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from functools import partial

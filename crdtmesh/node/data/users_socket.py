@@ -14,8 +14,6 @@ one of the codes below. `CODE_WAITING` may later be followed by `CODE_FAILED`.
 If the node has no host, a user that hosts actors in its own process sends `HOSTS_ITSELF`, and awaits no response.
 """
 
-from __future__ import annotations
-
 import json
 import socket
 from collections.abc import Mapping

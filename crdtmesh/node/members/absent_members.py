@@ -4,8 +4,6 @@ Gossip forgets a member after a while, and a restarted node has never seen it. T
 replicated member lists, and the times are kept in one of the node's auxiliary files.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """A node's gossip port: it can move to another address, fall silent, and also accepts trust exchanges."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -7,8 +7,6 @@ such socket, and no setting, method or message can create one.
 The socket also closes when the supervisor dies, and the node then stops.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import socket

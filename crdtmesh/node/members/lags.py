@@ -14,8 +14,6 @@ this node had at that contact, so its reported lag is a lower bound:
     now                    here        north: 53        it lacks at least 3
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import deque

@@ -1,7 +1,5 @@
 """This machine's addresses: guesses the address to advertise, and finds its replacement when it changes."""
 
-from __future__ import annotations
-
 import contextlib
 import ipaddress
 import socket

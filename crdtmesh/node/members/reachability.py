@@ -5,8 +5,6 @@ that address, without help from the peer's node. The node moves only on a differ
 address, and at the same time not to the announced one. A peer that reboots responds to neither, and so changes nothing.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ipaddress
 import socket

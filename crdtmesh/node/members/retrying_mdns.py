@@ -1,7 +1,5 @@
 """Discovery by mDNS that recovers from a failed restart."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Sequence
 from typing import Final

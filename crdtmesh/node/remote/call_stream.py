@@ -1,7 +1,5 @@
 """One stream of calls to a node of another mesh: paces the calls, reads the replies, and watches that node."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time

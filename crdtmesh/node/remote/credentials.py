@@ -1,7 +1,5 @@
 """The files in `remote_dir` with which this node authenticates to one remote system."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from pathlib import Path
@@ -9,6 +7,7 @@ from pathlib import Path
 from crdtmesh.identity.errors import IdentityError
 from crdtmesh.sdk.errors import NotTrusted
 from crdtmesh.sdk.transport.connection import Credentials, read_token
+lazy from crdtmesh.identity.certificates import load_all, validity
 
 
 class CredentialFiles:
@@ -39,8 +38,6 @@ class CredentialFiles:
 
     def expiries_s(self) -> dict[Path, float]:
         """Returns when the client certificate and the other mesh's CA expire. The connection reports unusable files."""
-        from crdtmesh.identity.certificates import load_all, validity
-
         found = {}
         for path, decisive in ((self._certificate, min), (self._authority, max)):
             with contextlib.suppress(OSError, IdentityError):

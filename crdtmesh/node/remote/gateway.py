@@ -1,13 +1,11 @@
 """Starts a node's connections to remote systems, and describes them for `status` and the metrics."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import time
 from collections import Counter
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from crdtmesh.config.remotes import nats_advice
 from crdtmesh.config.settings import NodeConfig
@@ -19,10 +17,8 @@ from crdtmesh.node.security.expiry import date_text, ends_soon
 from crdtmesh.node.warnings.active import ActiveWarnings
 from crdtmesh.node.warnings.catalog import Condition
 from crdtmesh.observability.remotes import RemoteRow
-
-if TYPE_CHECKING:
-    from crdtmesh.node.remote.connection import Connection
-    from crdtmesh.node.remote.credentials import CredentialFiles
+lazy from crdtmesh.node.remote.connection import Connection
+lazy from crdtmesh.node.remote.credentials import CredentialFiles
 
 # A line that is down overnight is normal, and a backlog that outlasts a working day is not.
 BACKLOG_WARNING_S: Final = 24 * 3_600
@@ -50,10 +46,6 @@ class Gateway:
             self._noted.note(Condition.NATS_IGNORED, variable, variable=variable, advice=advice)
         if not self._config.remote:
             return
-        # Imported late, so that other nodes do not load the SDK.
-        from crdtmesh.node.remote.connection import Connection
-        from crdtmesh.node.remote.credentials import CredentialFiles
-
         folder = self._config.remote_dir or self._config.identity.path / "remote"
         for system, addresses in self._config.remote_systems.items():
             files = self._files[system] = CredentialFiles(folder, system)

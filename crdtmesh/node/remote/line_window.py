@@ -7,8 +7,6 @@ Replies cannot measure the line, because they include the time of the handlers. 
 *segment* of the stream on the same connection. Its response shows that the segment has arrived, and how fast.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 QUEUE_S: Final = 1.0

@@ -3,8 +3,6 @@
 Settings cannot tell meshes apart: the shops of a chain may all have the default cluster name and no secret.
 """
 
-from __future__ import annotations
-
 import contextlib
 import secrets
 from typing import Final

@@ -4,8 +4,6 @@ Freeing is an operator's decision, because such a member may have sold goods off
 `run_owners` decides which runs have ended. The claims of `own_rights` keep two nodes from freeing the same run.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -1,7 +1,5 @@
 """Replaces a node's certificate file, and stores its recent certificates beside it; see `identity.renewal`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from crdtmesh.identity.files import write_secret

@@ -1,7 +1,5 @@
 """Which files hold a node's credentials, and the check that a node beyond loopback has them."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 from dataclasses import dataclass

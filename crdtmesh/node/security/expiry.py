@@ -1,7 +1,5 @@
 """Warnings about certificates and tokens that are about to expire, or are out of date. No I/O."""
 
-from __future__ import annotations
-
 import datetime as dt
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Final

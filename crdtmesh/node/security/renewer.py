@@ -1,7 +1,5 @@
 """Renews this node's certificate: finds an issuer, and retries after a failure. `identity.renewal` has the rules."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable, Mapping
@@ -11,6 +9,7 @@ import gossip
 from crdtmesh.identity.errors import IdentityError
 from crdtmesh.node.security.trust import Trust
 from crdtmesh.node.security.trust_streams import exchange
+lazy from crdtmesh.identity.renewal import is_due, is_urgent
 
 CHECK_INTERVAL_S: Final = 2.0
 # If no node has the CA's key, each attempt costs a handshake with every peer, for months.
@@ -39,8 +38,6 @@ class Renewer:
 
     async def run(self) -> None:
         """Renews the certificate whenever it is due, until cancelled. A change of the peers ends the backoff."""
-        from crdtmesh.identity.renewal import is_due
-
         tried: Mapping[str, gossip.Endpoint] = {}
         tried_s = backoff_s = 0.0
         while True:
@@ -93,8 +90,6 @@ class Renewer:
         With a clock that is months ahead, it would replace its certificate with one that its peers can't accept yet.
         If that happens because there was no peer to ask, `run` falls back once the clock is corrected.
         """
-        from crdtmesh.identity.renewal import is_urgent
-
         security = self._security
         responses = await asyncio.gather(*(exchange(self._trust, each) for each in self._peers().values()))
         times_s: list[float] = [response.message.time_s for response in responses if response is not None]

@@ -4,15 +4,13 @@ This module reloads changed files, except for the cluster secret, and warns befo
 the certificates, keys and revocations that `trust` receives. `links.tls` and the gossip layer apply them on the wire.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import gossip
 from crdtmesh.common.networks import address_failure
@@ -49,10 +47,11 @@ from crdtmesh.node.security.ticket_keys import TicketKeys
 from crdtmesh.node.warnings.catalog import Condition
 from crdtmesh.observability import logs
 from crdtmesh.wire.gen.crdtmesh.v1.cluster_pb2 import SecurityStatus
-
-if TYPE_CHECKING:
-    from crdtmesh.identity.certificates import Validity
-    from crdtmesh.identity.joining import JoinServer
+lazy from crdtmesh.identity.authority import Authority
+lazy from crdtmesh.identity.certificates import Validity, load_all, validity
+lazy from crdtmesh.identity.joining import JoinServer, issued_expiries_s, note_issued
+lazy from crdtmesh.identity.renewal import grant, signing_request
+lazy from crdtmesh.node.security.certificate_file import install_fallback, install_renewed
 
 _LOG: Final = logging.getLogger(__name__)
 
@@ -220,7 +219,6 @@ class NodeSecurity:
         self._watch = start_task(self._watch_tickets() if config.insecure else self.watch(), name="identity")
         if self.links is None or not config.identity.authority_key.exists():
             return
-        from crdtmesh.identity.joining import JoinServer
 
         assert self._files.certificate is not None
         self._joining = JoinServer(
@@ -337,8 +335,6 @@ class NodeSecurity:
         Raises:
             IdentityError, OSError: the key can't be used, or a new certificate could not be saved.
         """
-        from crdtmesh.identity.renewal import signing_request
-
         path = self._files.certificate
         assert path is not None
         if not is_replaceable(path):
@@ -347,10 +343,6 @@ class NodeSecurity:
 
     def issue(self, request: bytes, holder: Name, presented: bytes, *, witness_s: float) -> bytes:
         """Renews a node's certificate with the CA's key; see `identity.renewal.grant`."""
-        from crdtmesh.identity.authority import Authority
-        from crdtmesh.identity.joining import note_issued
-        from crdtmesh.identity.renewal import grant
-
         authority = Authority.load(self._trusted, read_secret(self._config.identity.authority_key))
         certificate = grant(authority, request, holder, presented, now_s=time.time(), witness_s=witness_s)
         with contextlib.suppress(IdentityError):  # a full disk here must not let other nodes' certificates expire
@@ -359,8 +351,6 @@ class NodeSecurity:
 
     def install(self, certificate: bytes) -> None:
         """Atomically replaces this node's certificate with a renewed one; see `identity.renewal.accept`."""
-        from crdtmesh.node.security.certificate_file import install_renewed
-
         assert self._files.certificate is not None
         install_renewed(self._files.certificate, certificate, self._trusted, now_s=time.time())
         self.refresh()
@@ -368,8 +358,6 @@ class NodeSecurity:
 
     def fall_back(self) -> None:
         """Replaces an outdated certificate with a recent one that is valid; see `identity.renewal.fall_back`."""
-        from crdtmesh.node.security.certificate_file import install_fallback
-
         assert self._files.certificate is not None
         with contextlib.suppress(IdentityError, OSError):  # the node keeps warning that it is isolated
             install_fallback(self._files.certificate, self._trusted, now_s=time.time())
@@ -445,7 +433,6 @@ class NodeSecurity:
         _replace_keys(keyring, keys)
 
     def _read_certificates(self) -> None:
-        from crdtmesh.identity.certificates import load_all, validity
 
         assert self._files.certificate is not None
         assert self._files.authority is not None
@@ -465,8 +452,6 @@ class NodeSecurity:
         yield from token_warnings(self.endpoints.tokens(), now_s=now_s)
         with contextlib.suppress(OSError):
             if self._config.identity.issued.exists():  # only on the machine with the CA's key
-                from crdtmesh.identity.joining import issued_expiries_s
-
                 issued = issued_expiries_s(self._config.identity)
                 yield from client_warnings(issued, self.revocations.is_revoked, now_s=now_s)
         if self.links is None:

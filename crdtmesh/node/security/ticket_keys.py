@@ -1,7 +1,5 @@
 """Keys that sign access tickets: the gossip keys, which all nodes share, or else a key file on this machine."""
 
-from __future__ import annotations
-
 import logging
 import secrets
 from collections.abc import Callable, Sequence

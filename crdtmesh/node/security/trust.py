@@ -8,8 +8,6 @@ Records carry the CA's signature, so any node may relay them. The gossip key goe
 has stored all records, so that node will never pass it to a banned node.
 """
 
-from __future__ import annotations
-
 import logging
 import time
 from collections import Counter

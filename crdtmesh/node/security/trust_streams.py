@@ -1,7 +1,5 @@
 """The connections of the trust exchange: mutual TLS, one request and one response."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from typing import Final, NamedTuple

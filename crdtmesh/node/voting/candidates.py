@@ -4,8 +4,6 @@ The mesh keeps its value for as long as any member, present or not, is configure
 another value, or without the setting, therefore takes effect once, when the last such node has restarted.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Mapping
 from typing import Final, NamedTuple

@@ -8,8 +8,6 @@ That *founder* is a majority by itself, and goes on acknowledging writes until i
 The rule ends when the mesh has recorded that it has several voters, or when an operator removes the founder.
 """
 
-from __future__ import annotations
-
 from crdtmesh.node.voting.join_record import JoinRecord
 from crdtmesh.replication.quorum.bootstrap_status import BootstrapStatus
 from crdtmesh.replication.replica import Replica

@@ -3,8 +3,6 @@
 The invitation applies until this node is in a mesh with other nodes, or an operator declares the inviter gone.
 """
 
-from __future__ import annotations
-
 import contextlib
 import logging
 from pathlib import Path

@@ -6,8 +6,6 @@ of founders have none.
 stored data: 0.8.0 wrote `1` into the file, and earlier releases wrote no file.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 from dataclasses import dataclass, field

@@ -6,8 +6,6 @@ A node that has met a member must not bootstrap a mesh of its own. Without this 
     bootstraps, and runs the call on an empty state, although n0 has acknowledged writes to that actor.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from crdtmesh.persistence.node_files import MEMBERS_MET, FileStore, encode_node_names, node_names_in

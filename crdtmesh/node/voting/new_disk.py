@@ -5,8 +5,6 @@ Such a disk may lack what the node did before, such as ending a job. A voter sto
 none.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from typing import Final

@@ -16,8 +16,6 @@ not forever: a late addition is as safe as that of any new node.
 `voter_removal_model.py` and `voter_choice_model.py` in `tests/property` show what fails without each rule.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

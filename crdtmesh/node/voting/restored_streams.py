@@ -4,8 +4,6 @@ The others may have removed those records and dropped the marks since the backup
 The backup's age is no guide, because the clock may be wrong.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from typing import Final

@@ -12,8 +12,6 @@ A founder that waits for `expected_nodes` is no member yet, but may have data. I
 other nodes from forming the cluster without it.
 """
 
-from __future__ import annotations
-
 from crdtmesh.node.voting.join_record import JoinRecord
 from crdtmesh.replication.replica import Replica
 from crdtmesh.runtime.announcements import Announcements

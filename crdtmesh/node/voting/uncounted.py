@@ -1,7 +1,5 @@
 """Voters that are listed, but do not count toward quorum yet because they or their disks are new."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 
 from crdtmesh.node.warnings.catalog import Condition

@@ -3,8 +3,6 @@
 Unauthenticated senders can cause reports, so the number of stored warnings and the rate of log lines are bounded.
 """
 
-from __future__ import annotations
-
 import logging
 import time
 from typing import Final

@@ -4,8 +4,6 @@ The parts of a node detect a condition and supply the values for its text. Some 
 findings (`crdtmesh.replication.transfer.audit`), errors in a contract, and problems of gossip discovery.
 """
 
-from __future__ import annotations
-
 from enum import Enum
 from typing import Final, NamedTuple
 

@@ -4,8 +4,6 @@ A node that finds no peers still serves and acknowledges writes, as a mesh of it
 `status` warns at once and the log warns if it persists.
 """
 
-from __future__ import annotations
-
 import logging
 from typing import Final
 

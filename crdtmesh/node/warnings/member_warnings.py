@@ -1,7 +1,5 @@
 """Warnings about members, derived from the gossip events that `Membership` forwards."""
 
-from __future__ import annotations
-
 import errno
 import socket
 import time

@@ -3,8 +3,6 @@
 Gossip reports both as a conflict. After a move the reports end, because the former address is declared dead.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 # Longer than gossip takes to declare a silent address dead.

@@ -3,8 +3,6 @@
 Other nodes take over the calls of such a host. Without a warning, nobody would notice until this node is offline.
 """
 
-from __future__ import annotations
-
 import logging
 from collections import deque
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """Warnings about voters that can't confirm writes: they are unreachable, read-only or not caught up."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Collection, Iterable, Sequence
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Chooses the driver for a database URL. Each driver is an extra, so it is imported only when it is used."""
 
-from __future__ import annotations
-
 from crdtmesh.common.database_urls import DatabaseUrl
 from crdtmesh.persistence.errors import StoreUnusable
 from crdtmesh.persistence.sql.connection import Connection

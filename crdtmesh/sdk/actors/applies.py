@@ -4,8 +4,6 @@ This module finds the events that a class accepts, and lets the host check that 
 is encoded and decoded before it is applied, so the method sees exactly what a later replay will see.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final, NamedTuple, TypeVar

@@ -1,7 +1,5 @@
 """Finds a `Context[T]` that contradicts the actor's `state=`, which type checkers cannot see."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable
 from typing import Any, get_args, get_origin

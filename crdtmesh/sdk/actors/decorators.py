@@ -1,11 +1,9 @@
 """The decorators that make a method an action, a timer, a subscriber or a projection."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable, Coroutine, Iterable
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Concatenate, Final, NamedTuple, ParamSpec, TypeVar, overload
+from typing import Any, Concatenate, Final, NamedTuple, ParamSpec, TypeVar, overload
 
 from crdtmesh.common.cron_times import CronInvalid, CronTimes, parse_cron
 from crdtmesh.common.durations import Duration, expires_ms, seconds
@@ -14,9 +12,7 @@ from crdtmesh.sdk.actors.retry import Retry
 from crdtmesh.sdk.errors import DefinitionError
 from crdtmesh.sdk.stored_states.evolution import earlier_names
 from crdtmesh.wire.tags import LIMIT_MAX
-
-if TYPE_CHECKING:
-    from crdtmesh.sdk.actors.typed_actions import Action, NamedAction
+lazy from crdtmesh.sdk.actors.typed_actions import Action, NamedAction
 
 F = TypeVar("F", bound=Callable[..., Any])
 P = ParamSpec("P")

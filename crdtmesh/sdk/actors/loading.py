@@ -1,7 +1,5 @@
 """Imports an actor system from a `MODULE:SYSTEM` reference."""
 
-from __future__ import annotations
-
 import importlib
 import importlib.util
 import os

@@ -4,8 +4,6 @@ An annotation needs no quotes to name something that does not exist at run time.
 raise `NameError` before they look at the names that their caller supplies.
 """
 
-from __future__ import annotations
-
 import inspect
 from annotationlib import Format, get_annotations
 from collections.abc import Callable

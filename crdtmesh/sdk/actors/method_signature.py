@@ -1,7 +1,5 @@
 """Reads the signatures of users' methods without evaluating their annotations."""
 
-from __future__ import annotations
-
 import inspect
 from annotationlib import Format
 from collections.abc import Callable

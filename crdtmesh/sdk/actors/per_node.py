@@ -1,7 +1,5 @@
 """Refuses the options that a per-node actor cannot have. The node checks the same for the other SDKs."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from crdtmesh.sdk.actors.specs import ActionSpec

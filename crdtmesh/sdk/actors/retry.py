@@ -1,11 +1,10 @@
 """`Retry`: the retry policy of an action. `RetryAfter`: a handler's request for a retry at its own time."""
 
-from __future__ import annotations
-
 import math
 import time
 from contextlib import suppress
 from datetime import UTC, datetime
+lazy from email.utils import mktime_tz, parsedate_tz
 
 from crdtmesh.common.durations import Duration, seconds
 from crdtmesh.common.retry_policy import RETRY_AFTER, checked_policy
@@ -104,8 +103,6 @@ class RetryAfter(Refused):
 
 def _from_header(value: str | bytes) -> float | str:
     """Returns the seconds that a `Retry-After` header asks for, or the text itself if it has no number or date."""
-    from email.utils import mktime_tz, parsedate_tz  # slow to import, and rarely needed
-
     text = value.decode(errors="replace") if isinstance(value, bytes) else value
     with suppress(ValueError):  # clients join the values of a repeated header with commas
         return max(map(float, text.split(",")))

@@ -1,7 +1,5 @@
 """Checks the option `ttl` of an actor's declaration."""
 
-from __future__ import annotations
-
 from crdtmesh.common.durations import Duration, duration_text
 from crdtmesh.sdk.actors.retry import declared_ms
 from crdtmesh.sdk.errors import DefinitionError

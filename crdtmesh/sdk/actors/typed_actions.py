@@ -6,13 +6,10 @@ asyncio client is typed as returning an instance of the class, whose actions are
 as returning the class itself, whose actions return their results directly.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine
-from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Protocol, TypeVar, overload
+from typing import Any, Concatenate, ParamSpec, Protocol, TypeVar, overload
 
-if TYPE_CHECKING:
-    from crdtmesh.sdk.transport.refs import ActorRef
+lazy from crdtmesh.sdk.transport.refs import ActorRef
 
 P = ParamSpec("P")
 R_co = TypeVar("R_co", covariant=True)

@@ -1,7 +1,5 @@
 """Proxies that call an actor through its class: they find the actor, bind arguments and convert results."""
 
-from __future__ import annotations
-
 import functools
 import inspect
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The request for a node's list of actors, which must not wait for the host that sends it."""
 
-from __future__ import annotations
-
 from contextvars import ContextVar
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Implements `client.answers`, which watches the result of an action."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator
 from typing import Any
 

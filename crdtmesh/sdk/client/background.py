@@ -4,8 +4,6 @@ The loop is never closed. gRPC runs callbacks after its calls have ended, and it
 a closed loop, both would print tracebacks.
 """
 
-from __future__ import annotations
-
 import asyncio
 import atexit
 import concurrent.futures

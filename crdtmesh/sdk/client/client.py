@@ -6,8 +6,6 @@
 Most of its methods are defined in `methods`.
 """
 
-from __future__ import annotations
-
 from types import TracebackType
 from typing import Any, Self, TypeVar, overload
 

@@ -4,8 +4,6 @@
 The module is long because it has a documented record for each part of a node's status.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import datetime as dt
 from collections.abc import Iterable, Mapping

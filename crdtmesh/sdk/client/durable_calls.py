@@ -1,8 +1,6 @@
 # ruff: noqa: ASYNC109 - timeouts here are sent to the node as deadlines
 """Methods of both clients for durable calls: listing, pausing, retrying, dropping, cancelling and scheduling."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ The connection's own task keeps it alive, so the client is what is tracked. What
 refer to its client, and the client must not refer to itself, because a cycle may wait long for the garbage collector.
 """
 
-from __future__ import annotations
-
 import contextlib
 import weakref
 from collections.abc import Callable

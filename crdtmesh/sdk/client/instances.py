@@ -1,7 +1,5 @@
 """Lists the spawned instances of templates."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 from crdtmesh.common.durations import Duration

@@ -4,8 +4,6 @@ It reads one page of states at a time and keeps few turns in flight, so memory s
 share. It stores no progress: a state that is already current needs no turn, so a repeated run continues quickly.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence

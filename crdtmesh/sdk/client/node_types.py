@@ -1,13 +1,17 @@
 """Fetches the message types of users' `.proto` files from a node, by gRPC reflection."""
 
-from __future__ import annotations
+from typing import Any
 
-from typing import TYPE_CHECKING, Any
+lazy import grpc.aio
+lazy from google.protobuf.descriptor_pb2 import FileDescriptorProto
+lazy from google.protobuf.descriptor_pool import DescriptorPool
+lazy from grpc_reflection.v1alpha.reflection_pb2 import ServerReflectionRequest
+lazy from grpc_reflection.v1alpha.reflection_pb2_grpc import ServerReflectionStub
 
-if TYPE_CHECKING:
-    from google.protobuf.descriptor_pool import DescriptorPool
-
-    from crdtmesh.sdk.client.client import Client
+lazy from crdtmesh.sdk.client.client import Client
+lazy from crdtmesh.sdk.errors import CallError, NotConnected
+lazy from crdtmesh.sdk.transport.connection import open_channel
+lazy from crdtmesh.sdk.transport.unary import call_error
 
 
 async def types_for(client: Client, type_url: str) -> DescriptorPool | None:
@@ -15,8 +19,6 @@ async def types_for(client: Client, type_url: str) -> DescriptorPool | None:
 
     Returns None if the node doesn't know the type, or the request fails.
     """
-    from crdtmesh.sdk.errors import CallError
-
     try:
         return await request_types(client, type_url)
     except CallError:
@@ -25,16 +27,6 @@ async def types_for(client: Client, type_url: str) -> DescriptorPool | None:
 
 async def request_types(client: Client, type_url: str) -> DescriptorPool | None:
     """Like `types_for`, but raises `CallError` if the request fails."""
-    import grpc.aio
-    from google.protobuf.descriptor_pb2 import FileDescriptorProto
-    from google.protobuf.descriptor_pool import DescriptorPool
-    from grpc_reflection.v1alpha.reflection_pb2 import ServerReflectionRequest
-    from grpc_reflection.v1alpha.reflection_pb2_grpc import ServerReflectionStub
-
-    from crdtmesh.sdk.errors import NotConnected
-    from crdtmesh.sdk.transport.connection import open_channel
-    from crdtmesh.sdk.transport.unary import call_error
-
     request = ServerReflectionRequest(file_containing_symbol=type_url.rpartition("/")[2])
     if not client.address:
         raise NotConnected("the client is not connected to a node", outcome="not_applied")

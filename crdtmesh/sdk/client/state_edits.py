@@ -1,7 +1,5 @@
 """Prepares a value that a person has edited for a write to the state of a single-writer actor."""
 
-from __future__ import annotations
-
 import base64
 import json
 from typing import Any, Final

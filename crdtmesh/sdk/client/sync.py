@@ -1,8 +1,6 @@
 # ruff: noqa: ASYNC109 - the timeout is sent to the node as a deadline
 """`Client.sync`, and its error."""
 
-from __future__ import annotations
-
 from crdtmesh.common.durations import Duration
 from crdtmesh.sdk.client.cluster import Member
 from crdtmesh.sdk.errors import CallTimeout

@@ -1,8 +1,6 @@
 # ruff: noqa: ASYNC109 - timeouts here are sent to the node as deadlines
 """Access tickets: short-lived permissions that an application grants to a browser client."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from typing import TypedDict

@@ -1,7 +1,5 @@
 """Lets `client.send` and `client.submit` take the action itself, as `actors.calls.typed_calls` does for a turn."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Callable, Coroutine
 from typing import Any, Concatenate, Protocol, TypeForm, TypeVar, Unpack, cast, overload

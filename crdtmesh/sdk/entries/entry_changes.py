@@ -1,8 +1,6 @@
 # ruff: noqa: ASYNC109 - timeouts here are sent to the node as deadlines
 """Reads the recent changes of an entry from a node."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from crdtmesh.common.durations import Duration

@@ -1,7 +1,5 @@
 """Reads the event history of an actor, page by page."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator
 from datetime import UTC, datetime

@@ -3,20 +3,24 @@
 The modules that do the conversion are imported on first use.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
+
+lazy from google.protobuf.any_pb2 import Any as AnyMessage
+lazy from google.protobuf.descriptor_pool import DescriptorPool
+lazy from google.protobuf.json_format import MessageToDict, SerializeToJsonError
+lazy from google.protobuf.message import DecodeError
 
 from crdtmesh.common.json_depth import deep_json, is_too_deep
 from crdtmesh.common.register_format import LINEARIZABLE_URL, VERSION_BYTES
 from crdtmesh.common.terminal_text import json_text
-
-if TYPE_CHECKING:
-    from google.protobuf.any_pb2 import Any as AnyMessage
-    from google.protobuf.descriptor_pool import DescriptorPool
+lazy from crdtmesh.crdts.core.values import decode
+lazy from crdtmesh.crdts.errors import CodecError
+lazy from crdtmesh.crdts.json_output import json_form
+lazy from crdtmesh.sdk.entries.read_values import JsonState
+lazy from crdtmesh.wire import payloads
 
 
 class PackedMessage(dict[str, Any]):
@@ -45,10 +49,6 @@ def plain_json(value: Any) -> Any:
 
 
 def _plain_json(value: Any) -> Any:
-    from crdtmesh.crdts.core.values import decode
-    from crdtmesh.crdts.errors import CodecError
-    from crdtmesh.crdts.json_output import json_form
-    from crdtmesh.sdk.entries.read_values import JsonState
 
     if isinstance(value, JsonState):
         return {"@type": value.type_url, "value": dict(value)} | ({"@tags": value.tags} if value.tags else {})
@@ -69,8 +69,6 @@ def _plain_json(value: Any) -> Any:
 
 def packed_json(value: Any) -> PackedMessage | None:
     """Returns a state's type, bytes and tags if it is a protobuf message, even of a type that this process knows."""
-    from crdtmesh.wire import payloads
-
     if hasattr(value, "SerializeToString"):
         return _packed(*payloads.encode(value))
     state = plain_json(value)
@@ -82,8 +80,6 @@ def _packed(type_url: str, data: bytes) -> PackedMessage:
 
 
 def _packed_deep(value: Any) -> PackedMessage:
-    from crdtmesh.crdts.json_output import json_form
-    from crdtmesh.wire import payloads
 
     type_url = getattr(value, "type_url", payloads.JSON_TYPE_URL)
     return _packed(type_url, payloads.wrap(deep_json(value, json_form).encode()))
@@ -97,10 +93,7 @@ def payload_json(value: Any, types: DescriptorPool | None = None) -> Any:
     So are the bytes of JSON that is nested too deeply.
     """
     if not hasattr(value, "SerializeToString"):
-        from crdtmesh.crdts.json_output import json_form
-
         return _packed_deep(value) if is_too_deep(value) else json_form(value)
-    from google.protobuf.any_pb2 import Any as AnyMessage
 
     packed = AnyMessage()
     if isinstance(value, AnyMessage):
@@ -111,9 +104,6 @@ def payload_json(value: Any, types: DescriptorPool | None = None) -> Any:
 
 
 def _opaque_json(type_url: str, data: bytes) -> dict[str, Any]:
-    from google.protobuf.any_pb2 import Any as AnyMessage
-
-    from crdtmesh.wire import payloads
 
     if payloads.is_json(type_url):
         try:
@@ -126,10 +116,8 @@ def _opaque_json(type_url: str, data: bytes) -> dict[str, Any]:
 
 
 def _any_json(packed: AnyMessage, types: DescriptorPool | None = None) -> dict[str, Any]:
-    # Importing protobuf's well-known types registers them.
+    # Importing protobuf's well-known types registers them, which a lazy import would never do.
     from google.protobuf import duration_pb2, empty_pb2, struct_pb2, timestamp_pb2, wrappers_pb2  # noqa: F401
-    from google.protobuf.json_format import MessageToDict, SerializeToJsonError
-    from google.protobuf.message import DecodeError
 
     try:
         fields: dict[str, Any] = MessageToDict(packed, descriptor_pool=types)

@@ -4,8 +4,6 @@ A node stores an opaque state as the parts of a protobuf `Any`, and a watch repo
 This module restores the full value in both cases. `wire.values` handles the wire messages.
 """
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_left
 from collections.abc import Iterable, Mapping

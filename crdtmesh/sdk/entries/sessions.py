@@ -1,7 +1,5 @@
 """Session guarantees (read-your-writes, monotonic reads), based on the tokens in a node's responses."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Collection, Coroutine
 from typing import Any, Final

@@ -1,8 +1,6 @@
 # ruff: noqa: ASYNC109 - timeouts here are sent to the node as deadlines
 """Writes of linearizable registers: implements `client.state.compare_and_set` and `swap`."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 from typing import Any, Final, Generic, TypedDict, TypeVar

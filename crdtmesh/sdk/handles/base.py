@@ -1,8 +1,6 @@
 """The base of the handles of replicated states."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any, Final, Generic, TypedDict, TypeVar, cast
+from typing import Any, Final, Generic, TypedDict, TypeVar, cast
 
 from crdtmesh.common.durations import Duration
 from crdtmesh.crdts.core.operations import Operation
@@ -14,10 +12,8 @@ from crdtmesh.sdk.modes import OfBoth, Runner, method
 from crdtmesh.sdk.names import nearest
 from crdtmesh.sdk.state import EntryRequests
 from crdtmesh.wire import values
-
-if TYPE_CHECKING:
-    from crdtmesh.sdk.state import Session, StateClient
-    from crdtmesh.sdk.transport.multiplex import Parts
+lazy from crdtmesh.sdk.state import Session, StateClient
+lazy from crdtmesh.sdk.transport.multiplex import Parts
 
 Mode = TypeVar("Mode")
 Value = TypeVar("Value")

@@ -6,8 +6,6 @@ reaches it. Acquisitions and renewals count too, because a release may be queued
 same reason, so do the client's other unary calls, if they began before that write or before the releases.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Awaitable, Callable, Coroutine

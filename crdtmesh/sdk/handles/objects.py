@@ -3,8 +3,6 @@
 An object is stored as a map with the fields of its JSON form, so that programs in other languages can read it.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable
 from typing import Any, Final, get_args, get_origin

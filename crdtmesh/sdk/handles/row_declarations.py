@@ -1,7 +1,5 @@
 """What a table's handle declares about its fields, as a writer and as a reader."""
 
-from __future__ import annotations
-
 import datetime as dt
 import functools
 import json

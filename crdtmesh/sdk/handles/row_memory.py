@@ -5,8 +5,6 @@ that `save` gets as `was`, so only the remembered fields can show it. Handles ar
 memory belongs to the process.
 """
 
-from __future__ import annotations
-
 import sys
 import weakref
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Buffers a host's results for the node, as one list per field, until the next message is built."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

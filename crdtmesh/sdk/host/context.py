@@ -1,16 +1,10 @@
 """The context that handlers get: that of `sdk.actors`, with the clients of their host."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from crdtmesh.sdk.actors.context import context
 from crdtmesh.sdk.values.type_variables import StateT
-
-if TYPE_CHECKING:  # declaring actors must not load gRPC
-    from crdtmesh.sdk.client.client import Client
-    from crdtmesh.sdk.host.surroundings import Surroundings
-    from crdtmesh.sdk.sync import Client as BlockingClient
+lazy from crdtmesh.sdk.client.client import Client
+lazy from crdtmesh.sdk.host.surroundings import Surroundings
+lazy from crdtmesh.sdk.sync import Client as BlockingClient
 
 
 class Context(context.Context[StateT]):

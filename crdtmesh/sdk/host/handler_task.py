@@ -7,8 +7,6 @@ The handler pauses after each `yield` until the next turn. A stateless handler c
 share a turn, so the step after the last answer of a turn may already be running when the next turn begins.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import contextvars

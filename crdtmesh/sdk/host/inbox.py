@@ -4,8 +4,6 @@ A turn's timeout counts from its arrival, and its cancellation comes after it on
 only when it had run the previous one would notice neither, and would run a backlog of expired calls.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """Warnings about init actions that may not do what their author expects."""
 
-from __future__ import annotations
-
 from crdtmesh.common.call_metadata import init_action_in
 from crdtmesh.sdk.actors.system import ActorSpec, System
 from crdtmesh.sdk.values.advice import warn_once

@@ -1,7 +1,5 @@
 """Runs a system's lifespan around the work of a host."""
 
-from __future__ import annotations
-
 import contextlib
 import logging
 from collections.abc import AsyncIterator, Iterator

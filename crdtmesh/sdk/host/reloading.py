@@ -11,8 +11,6 @@ If the two hosts define an actor differently, the node accepts the new host only
 Only imported files are polled, so the number of other files in the folder does not matter.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os
@@ -23,6 +21,7 @@ from typing import Final, TypeAlias
 
 from crdtmesh.observability import logs
 from crdtmesh.sdk.host.process.reporting_host import ReportingHost, forget_bytecode
+lazy from crdtmesh.sdk.host.host import parser
 
 log = logging.getLogger("crdtmesh.sdk.host")
 
@@ -155,8 +154,6 @@ def _without(arguments: Sequence[str], *options: str) -> Iterator[str]:
 
 def main() -> int:
     """Runs hosts until the current host exits by itself or a signal arrives. Returns the exit code."""
-    from crdtmesh.sdk.host.host import parser
-
     options = parser().parse_args()
     stop_logs = logs.configure(options.log_level, as_json=options.log_format == "json")
     try:

@@ -5,8 +5,6 @@ ends when the handler answers or waits for the next request. Between two turns t
 changes are on disk.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections import deque

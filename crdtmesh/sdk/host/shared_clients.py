@@ -1,7 +1,5 @@
 """The clients of a host's handlers. They share one connection, so `with` and `close` in a handler leave it open."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Coroutine
 from typing import Any, Self, TypeVar

@@ -1,15 +1,11 @@
 """The clock and the clients that the handlers of one host reach through their context."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Callable
 from datetime import datetime
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from crdtmesh.sdk.host.shared_clients import SharedBlockingClient, SharedClient
+lazy from crdtmesh.sdk.host.shared_clients import SharedBlockingClient, SharedClient
 
 
 class Surroundings:
@@ -31,9 +27,6 @@ class Surroundings:
 
     def client(self) -> SharedClient:
         """Returns the client that all handlers share. It connects at its first call."""
-        # Imported late, because most hosts need no client and start faster without it.
-        from crdtmesh.sdk.host.shared_clients import SharedClient
-
         if self._endpoint is None:
             raise RuntimeError("a handler's client needs a node; in a test, use ActorTestKit.running")
         with self._lock:
@@ -43,8 +36,6 @@ class Surroundings:
 
     def blocking_client(self) -> SharedBlockingClient:
         """Returns a blocking client that uses the connection of `client`."""
-        from crdtmesh.sdk.host.shared_clients import SharedBlockingClient
-
         return SharedBlockingClient(self.client(), self._loop)
 
     async def close(self) -> None:

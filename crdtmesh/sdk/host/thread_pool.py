@@ -4,8 +4,6 @@ They are daemons, unlike those of a `ThreadPoolExecutor`, so that a handler that
 ending. Their number has no limit, so it does not keep other handlers from starting either.
 """
 
-from __future__ import annotations
-
 import contextlib
 import queue
 import threading

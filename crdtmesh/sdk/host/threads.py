@@ -4,8 +4,6 @@ Threads are reused, so that a connection in a `threading.local` serves many call
 turn is therefore answered only when the handler has returned, because that answer frees the call's slot.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import contextvars

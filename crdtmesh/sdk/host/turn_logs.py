@@ -3,8 +3,6 @@
 A turn only sets a context variable, which its tasks and its job's thread inherit. The fields are computed if it logs.
 """
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import logging

@@ -11,8 +11,6 @@ for a minute.
 A handler that reads a stream of requests (`requests`) also runs in steps, each up to its next answer or request.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import copy

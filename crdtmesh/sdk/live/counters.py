@@ -1,7 +1,5 @@
 """`ctx.state` of the counters and of `Vote`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import ClassVar, cast
 

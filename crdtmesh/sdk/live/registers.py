@@ -1,7 +1,5 @@
 """`ctx.state` of registers and flags."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, ClassVar, Generic, cast
 

@@ -1,7 +1,5 @@
 """Maps each CRDT type to its live object, the class of `ctx.state` in a handler."""
 
-from __future__ import annotations
-
 import functools
 import importlib
 from typing import Final

@@ -4,8 +4,6 @@ The mixins of `MutableSet` would not do: they use Python's equality, which merge
 a set half changed if one element were invalid.
 """
 
-from __future__ import annotations
-
 import abc
 from collections.abc import Collection, Hashable, Iterable, Mapping, MutableSet
 from collections.abc import Set as AbstractSet

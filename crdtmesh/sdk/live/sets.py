@@ -1,7 +1,5 @@
 """`ctx.state` of the sets."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import Any, ClassVar, Generic, cast
 

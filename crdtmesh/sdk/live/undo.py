@@ -1,7 +1,5 @@
 """Containers that are changed in place and keep an undo log, so that a turn costs only what it touches."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, ItemsView, Iterable, Iterator, Mapping, ValuesView
 from functools import partial
 from typing import Any, Final, TypeAlias, TypeVar

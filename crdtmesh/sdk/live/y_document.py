@@ -1,8 +1,8 @@
 """`ctx.state` of a Yjs document."""
 
-from __future__ import annotations
+from typing import Any, ClassVar, Final, Self
 
-from typing import TYPE_CHECKING, Any, ClassVar, Final, Self
+lazy from pycrdt import Array, Doc, Map, Text, XmlFragment, get_state
 
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
@@ -13,9 +13,6 @@ from crdtmesh.crdts.yjs.yjs_surrogates import SurrogatePairs
 from crdtmesh.crdts.yjs.yjs_updates import pack, parse
 from crdtmesh.sdk.errors import invalid_operation
 from crdtmesh.sdk.live.base import LiveState
-
-if TYPE_CHECKING:
-    from pycrdt import Array, Doc, Map, Text, XmlFragment
 
 _PARTS_MAX: Final = 64
 """The host keeps a document as a list of Yjs updates. Above this many, they are merged into one."""
@@ -61,29 +58,21 @@ class YDocument(LiveState):
 
     def text(self, name: str) -> Text:
         """Returns the shared text with this name, creating it if necessary."""
-        from pycrdt import Text
-
         found: Text = self.doc.get(name, type=Text)
         return found
 
     def map(self, name: str) -> Map[Any]:
         """Returns the shared map with this name."""
-        from pycrdt import Map
-
         found: Map[Any] = self.doc.get(name, type=Map)
         return found
 
     def array(self, name: str) -> Array[Any]:
         """Returns the shared array with this name."""
-        from pycrdt import Array
-
         found: Array[Any] = self.doc.get(name, type=Array)
         return found
 
     def xml(self, name: str) -> XmlFragment:
         """Returns the XML fragment with this name. Rich-text editors store their paragraphs in such fragments."""
-        from pycrdt import XmlFragment
-
         found: XmlFragment = self.doc.get(name, type=XmlFragment)
         return found
 
@@ -221,6 +210,4 @@ def _is_whole(doc: Doc[Any], update: bytes) -> bool:
 
     It has more if another writer cleared the state; it must then be rebuilt.
     """
-    from pycrdt import get_state
-
     return clocks(doc.get_state()) == clocks(get_state(update))

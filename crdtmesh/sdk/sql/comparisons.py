@@ -6,8 +6,6 @@ text with text, or find any text greater than any number. The rewriting works on
 Patterns cannot cover every use of a decimal, so add none: a query that `text_decimals` finds risky runs on numbers.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection
 from decimal import Decimal

@@ -1,7 +1,5 @@
 """Converts the decimals and times of a state, which are stored as text, so that SQLite needs no collation for them."""
 
-from __future__ import annotations
-
 import datetime as dt
 import functools
 import math

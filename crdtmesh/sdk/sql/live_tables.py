@@ -1,7 +1,5 @@
 """The SQL side of a live copy: a mirror's tables in memory, which one thread updates and any thread may query."""
 
-from __future__ import annotations
-
 import re
 import sqlite3
 import threading

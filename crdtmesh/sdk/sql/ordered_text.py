@@ -4,8 +4,6 @@ SQLite puts any text after every number, and adds `12.5O` as 12.5, so no such qu
 matched without their scopes, so a numeric column with the same name is refused too. A `CAST` says what is meant.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterator, Mapping
 from typing import Any, Final

@@ -3,8 +3,6 @@
 It reads only as much of SQLite's grammar as that needs. A query that SQLite would refuse may yield anything.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Final, NamedTuple

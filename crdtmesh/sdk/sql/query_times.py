@@ -6,8 +6,6 @@ SQLite gives a column's collation to the column itself, also in parentheses, in 
 Names are matched without their scopes. That is safe, because the collation compares any other text as text.
 """
 
-from __future__ import annotations
-
 import datetime as dt
 import re
 from collections.abc import Collection, Iterator, Mapping

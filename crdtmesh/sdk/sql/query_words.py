@@ -1,7 +1,5 @@
 """The tokens of a user's query, and the little structure that can be read from them without a parser."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from typing import Any, Final

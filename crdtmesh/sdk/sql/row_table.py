@@ -6,8 +6,6 @@ No host validates a row, so a field may have a value that does not fit its decla
 it is, and the table records it, so that no query orders or adds that column.
 """
 
-from __future__ import annotations
-
 import itertools
 import math
 import re

@@ -1,7 +1,5 @@
 """One table of a mirror or a live copy: its columns, their types, and the conversion of fields to cells."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import re

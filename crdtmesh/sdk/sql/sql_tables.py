@@ -7,8 +7,6 @@ Readers may add their own tables, views, indexes and triggers to the file. The m
 in their definition, and leaves everything else alone.
 """
 
-from __future__ import annotations
-
 import re
 import sqlite3
 from collections.abc import Collection, Iterable, Sequence

@@ -7,8 +7,6 @@ If the query does not show whether the other operand is a number, the function g
 Two results of `strftime('%s')` are numbers to each other, because Unix seconds vary in length.
 """
 
-from __future__ import annotations
-
 import enum
 import re
 import sqlite3

@@ -4,8 +4,6 @@ A column's collation makes its decimals compare by value, but most expressions l
 right, and a query with any other use runs on numbers.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterable
 from decimal import Decimal

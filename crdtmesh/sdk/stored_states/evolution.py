@@ -4,12 +4,12 @@ Stored events never change. They are converted each time they are read: by a reb
 A state is converted when its actor is activated, and is stored in the new form with its next change.
 """
 
-from __future__ import annotations
-
 import copy
 import weakref
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final, NamedTuple, TypeAlias, TypeVar
+
+lazy from google.protobuf.message import DecodeError
 
 from crdtmesh.sdk.errors import DefinitionError
 from crdtmesh.sdk.values.checks import Mismatch, Purpose, check_for
@@ -164,7 +164,6 @@ class EventReader:
         """
         if not (hasattr(self._kind, "DESCRIPTOR") and hasattr(stored, "DESCRIPTOR")):
             return stored
-        from google.protobuf.message import DecodeError
 
         is_unparsed = stored.DESCRIPTOR.full_name == "google.protobuf.Any"  # the earlier class is not loaded
         try:

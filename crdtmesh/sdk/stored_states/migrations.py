@@ -4,8 +4,6 @@ The outermost class and each nested class with `@evolves(upcast=...)` have a ver
 whole state, so all objects of one class within it have the same version.
 """
 
-from __future__ import annotations
-
 import typing
 from collections.abc import Sequence
 from typing import Any

@@ -12,8 +12,6 @@ may be an unrelated replacement. An earlier record without a match was removed, 
 turn is then refused. The Go and TypeScript SDKs use similar evidence.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Hashable, Iterable
 from typing import Any

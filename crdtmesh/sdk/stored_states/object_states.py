@@ -3,8 +3,6 @@
 An object is stored as a map with the fields of its JSON form, as a client's handle with `of=Product` stores it.
 """
 
-from __future__ import annotations
-
 import copy
 import dataclasses
 import weakref
@@ -24,6 +22,9 @@ from crdtmesh.sdk.values.object_bytes import with_stored_bytes
 from crdtmesh.sdk.values.type_aliases import without_aliases
 from crdtmesh.wire import payloads
 from crdtmesh.wire.model_notes import is_model
+
+# The package takes these classes from here, because this module makes `LWWMap[Product]()` hold objects.
+__all__ = ["FWWRegister", "LWWMap", "LWWRegister", "MVRegister"]
 
 _REGISTER_KEY: Final = ""
 

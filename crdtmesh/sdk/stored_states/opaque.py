@@ -4,8 +4,6 @@ This module defines their encoding (protobuf for messages, JSON for the rest) an
 copy of a state is in `host.copies.opaque_copy`.
 """
 
-from __future__ import annotations
-
 import typing
 from collections.abc import Callable
 from contextlib import suppress

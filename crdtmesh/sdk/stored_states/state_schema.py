@@ -1,7 +1,5 @@
 """Describes the JSON that a class writes, as the schema of a `StateFormat`."""
 
-from __future__ import annotations
-
 import dataclasses
 import datetime as dt
 import decimal

@@ -1,7 +1,5 @@
 """Lists the stored fields that a state's class does not declare, and deletes those that a release has removed."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Any, Final, NamedTuple
 

@@ -4,8 +4,6 @@ After a rollback, the snapshot lacks what those events added to the newer releas
 change such a field. The note is an extra protobuf field after the state, which other readers skip.
 """
 
-from __future__ import annotations
-
 import json
 from typing import Any, Final, TypeAlias
 

@@ -3,8 +3,6 @@
 Handlers never see these fields. They are set aside when the state is read, and put back when it is written.
 """
 
-from __future__ import annotations
-
 import copy
 from typing import Any
 

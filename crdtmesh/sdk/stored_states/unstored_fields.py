@@ -1,7 +1,5 @@
 """Finds a handler's change of a field that is not stored: one with `init=False`, or with Pydantic's `exclude=True`."""
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 from collections.abc import Mapping

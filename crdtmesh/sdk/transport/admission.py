@@ -4,8 +4,6 @@ Only a call that was never sent can fail as `not_applied`. Without a limit, the 
 node or on its way there, with the outcome `unknown`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import math

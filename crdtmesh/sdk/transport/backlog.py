@@ -1,7 +1,5 @@
 """Distinguishes a request that waits behind a client's earlier calls from one that the cluster does not answer."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from dataclasses import dataclass

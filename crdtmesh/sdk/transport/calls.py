@@ -8,8 +8,6 @@ clients and may resume at any time, so only the calls that it has rejected are r
 This module does no I/O. The reader and writer in `node_stream` drive it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import concurrent.futures
 import itertools

@@ -1,7 +1,5 @@
 """Restores task cancellations that gRPC swallows."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Iterator

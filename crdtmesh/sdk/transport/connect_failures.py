@@ -1,7 +1,5 @@
 """Why a client has no connection, and whether its calls should wait for one."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from crdtmesh.sdk.errors import CallError, Forbidden, NotConnected, NotTrusted

@@ -4,8 +4,6 @@ gRPC's Python layer adds a timeout to `time.time()`, and its C core compares the
 date in the past every call would time out at once, and with a date in the future none would.
 """
 
-from __future__ import annotations
-
 import time
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Small periodic requests, which show a node that its client lives while a reply fills the line; see `slow_lines`."""
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import weakref

@@ -1,7 +1,5 @@
 """Converts between SDK values and protobuf messages. Unlike protobuf's errors, these name the bad argument."""
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 from collections.abc import Callable, Mapping

@@ -4,8 +4,6 @@ A connection buffers thousands of small messages before the node notices that th
 delivered one at a time, a slow reader would see state that is minutes old.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
 from typing import Any, Final, Generic, TypeVar

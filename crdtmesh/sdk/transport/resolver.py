@@ -4,8 +4,6 @@ gRPC's own resolver knows only DNS and the hosts file, so it misses names such a
 only for the whole process, which would affect the program's other channels. gRPC is therefore given addresses.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import threading

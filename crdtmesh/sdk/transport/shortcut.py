@@ -4,8 +4,6 @@ A message on this shortcut costs each end about 15 µs instead of 150; `proto/cr
 protocol. A remote node, or a node that offers no shortcuts, gets an ordinary gRPC stream.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Awaitable, Callable

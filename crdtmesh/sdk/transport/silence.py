@@ -7,8 +7,6 @@ be its own network or a stalled machine.
 Time is counted in ticks, so that a blocked event loop does not count as silence.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Sequence

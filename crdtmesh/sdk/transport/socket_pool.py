@@ -1,7 +1,5 @@
 """The pool from which the threads of a blocking client borrow sockets to its node."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """Validates the SDK's durations and times, and converts them to their wire format."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from datetime import datetime

@@ -1,7 +1,5 @@
 """Sends a token over a plain gRPC channel. gRPC attaches its own call credentials only to channels with TLS."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Any, Final
 

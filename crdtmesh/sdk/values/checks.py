@@ -7,13 +7,14 @@ these, a protobuf message class (also from its JSON), the types of `conversions`
 refused when the action is declared, so that no annotation goes unchecked.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import enum
 import typing
 from collections.abc import Callable, Iterable
 from typing import Any, Final, Literal, NamedTuple
+
+lazy from google.protobuf.json_format import Error, ParseDict
+lazy from google.protobuf.message import Message
 
 from crdtmesh.sdk.errors import DefinitionError
 from crdtmesh.sdk.names import nearest
@@ -364,10 +365,6 @@ def _dataclass_of(kind: type, scope: _Scope) -> Check:
 
 
 def _message_of(kind: Any) -> Check:
-    # Imported late. A program with message classes has loaded protobuf already, and others do not need it.
-    from google.protobuf.json_format import Error, ParseDict
-    from google.protobuf.message import Message
-
     # Only protobuf's well-known types map to JSON that is not an object, such as "90s" for a Duration.
     is_object = not kind.DESCRIPTOR.full_name.startswith("google.protobuf.")
 

@@ -3,8 +3,6 @@
 `wire.payloads` writes these values, and the checks here read them back.
 """
 
-from __future__ import annotations
-
 import datetime as dt
 import decimal
 import enum

@@ -1,7 +1,5 @@
 """The type of a function that checks a value against an annotation, and the error that it raises."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, TypeAlias
 

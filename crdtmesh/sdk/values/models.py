@@ -3,14 +3,16 @@
 Pydantic is imported only for an annotation that comes from it, so the SDK works without Pydantic.
 """
 
-from __future__ import annotations
-
 import functools
 import importlib.util
 import inspect
 import json
 from collections.abc import Callable, Sequence
 from typing import Annotated, Any, Final, cast
+
+lazy import pydantic
+lazy import pydantic_core
+lazy from pydantic_core import ArgsKwargs
 
 from crdtmesh.sdk.names import nearest
 from crdtmesh.sdk.values.mismatch import Check, Invalid, Mismatch, mismatch
@@ -77,7 +79,6 @@ def constrained(check: Check, kind: Any, metadata: Sequence[Any]) -> Check:
     rules = [each for each in metadata if type(each).__module__.partition(".")[0] in ("pydantic", "annotated_types")]
     if not rules or importlib.util.find_spec("pydantic") is None:
         return check
-    import pydantic
 
     annotated: Any = Annotated
     # These validators expect the value as it was sent, such as the text of a date.
@@ -104,7 +105,6 @@ def constructor_by_name(kind: Any) -> Callable[..., Any]:
     """Returns a constructor that takes a dataclass's fields by name. Pydantic's would ignore those with an alias."""
     if all(field.validation_alias is None for field in pydantic_fields(kind).values()):
         return cast("Callable[..., Any]", kind)
-    from pydantic_core import ArgsKwargs
 
     def by_name(**values: Any) -> Any:
         made = object.__new__(kind)
@@ -144,7 +144,6 @@ def _forbids_extra(kind: Any) -> bool:
 @functools.lru_cache(1_024)
 def _adapted_validator(kind: Any, ignores_unknown: bool) -> Any:
     """Returns a model's validator that stops at a collection's first error, and optionally never forbids a field."""
-    import pydantic_core
 
     def adapted(schema: Any) -> Any:
         if type(schema) in (list, tuple):

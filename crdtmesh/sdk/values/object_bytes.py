@@ -4,8 +4,6 @@ Such a field gets base64, as it does in a single-writer state. So does each fiel
 is validated from JSON text.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any
 

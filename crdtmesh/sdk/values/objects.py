@@ -4,8 +4,6 @@ A *record* is an object with named fields: an instance of a dataclass, TypedDict
 as this release writes it, and the JSON from which it was read are traversed together.
 """
 
-from __future__ import annotations
-
 import contextlib
 import enum
 import functools

@@ -4,8 +4,6 @@ A field is dropped only where its class lacks it. Checks are nested functions of
 progress reaches them through a context variable.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Container, Iterator, Sequence
 from contextvars import ContextVar
 from typing import Any, Final, NamedTuple, TypeVar

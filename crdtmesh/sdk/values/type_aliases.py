@@ -1,7 +1,5 @@
 """Replaces the aliases of `type` statements by their values, where annotations enter the SDK."""
 
-from __future__ import annotations
-
 import functools
 import operator
 import types

@@ -1,7 +1,5 @@
 """Takes annotations apart: wrappers, the members of unions, and the fields of record classes."""
 
-from __future__ import annotations
-
 import functools
 import sys
 import types

@@ -1,7 +1,5 @@
 """Chooses the member of a union as which a JSON value is read."""
 
-from __future__ import annotations
-
 import datetime as dt
 import decimal
 import enum

@@ -1,7 +1,5 @@
 """The `Platform` of a simulated node: its store, gossip sockets, endpoints and clocks."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable, Sequence
 from functools import partial

@@ -1,7 +1,5 @@
 """A process in which a production `Node` can run, in users' simulated clusters and in the project's own simulator."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

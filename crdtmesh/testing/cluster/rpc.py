@@ -4,8 +4,6 @@ It has the parts of `grpc.aio` that the SDK and the node use, and `tests/contrac
 both. There is no flow control, and a channel does not reconnect, because the SDK replaces a channel that has failed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import itertools

@@ -1,7 +1,5 @@
 """Tasks, futures and timers whose order does not depend on memory addresses, and the end of a killed task."""
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 from typing import Any, Final, NamedTuple

@@ -3,8 +3,6 @@
 A thread gives control back when it ends, and where `stdlib` parks it: in `time.sleep`, `Condition.wait` and `join`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ctypes
 import random

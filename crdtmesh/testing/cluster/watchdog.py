@@ -1,7 +1,5 @@
 """Fails a run whose code blocks in real time, on something that the simulation does not control."""
 
-from __future__ import annotations
-
 import contextlib
 import signal
 import sys

@@ -1,7 +1,5 @@
 """Draws the arguments of an action from its annotations, as they are sent. Small sets make calls collide."""
 
-from __future__ import annotations
-
 import dataclasses
 import datetime as dt
 import decimal

@@ -1,7 +1,5 @@
 """Finds a few values that satisfy Pydantic's constraints in an annotation, such as `Field(ge=10)` or a pattern."""
 
-from __future__ import annotations
-
 import contextlib
 import datetime as dt
 import random

@@ -1,7 +1,5 @@
 """One replica of a test: a kit that holds each CRDT state as a node does, with its own replica id and clock."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from typing import Any, Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Replicas of an actor, whose updates a test exchanges by hand."""
 
-from __future__ import annotations
-
 import contextlib
 from datetime import UTC, datetime
 from typing import Any, Final, Generic, Self, TypeVar

@@ -1,7 +1,5 @@
 """The steps of a generated history, and the strategy that draws them."""
 
-from __future__ import annotations
-
 import inspect
 import itertools
 from collections.abc import Collection, Mapping, Sequence

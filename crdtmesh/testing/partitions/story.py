@@ -1,7 +1,5 @@
 """Runs a generated history, and writes it down as the lines of a test."""
 
-from __future__ import annotations
-
 import contextlib
 import copy
 import inspect

@@ -1,7 +1,5 @@
 """An in-process gRPC channel: the part of `grpc.aio` that the SDK uses, connected directly to a node's servicers."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Generator, Mapping, Sequence
 from functools import partial

@@ -1,7 +1,5 @@
 """The client of a system that runs in a test, with the methods that control its clock."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

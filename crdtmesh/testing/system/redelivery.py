@@ -6,8 +6,6 @@ is updated twice, and a single-writer state once. Both runs give their nested ca
 effects of only one run are requested.
 """
 
-from __future__ import annotations
-
 import copy
 import inspect
 from collections.abc import Awaitable, Callable

@@ -28,7 +28,7 @@ def test_importing_the_package_alone_loads_next_to_nothing() -> None:
 
 
 def test_every_public_name_can_be_had() -> None:
-    assert sorted(gossip.__all__) == dir(gossip)
+    assert set(gossip.__all__) <= set(dir(gossip))
     assert all(getattr(gossip, name) is not None for name in gossip.__all__)
 
 

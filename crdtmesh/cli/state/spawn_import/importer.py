@@ -1,7 +1,5 @@
 """Writes Spawn's states through a client, so that limits, access rules and actors' mailboxes apply as usual."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass

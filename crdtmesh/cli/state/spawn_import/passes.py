@@ -1,7 +1,5 @@
 """Connects to Spawn's database, and runs the two passes over its table."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import closing
 

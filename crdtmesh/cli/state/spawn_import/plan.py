@@ -4,8 +4,6 @@ A row does not name the template of an instance, so the user gives rules. The ro
 template, but it cannot be recomputed, because it also includes an Elixir module name that differs between versions.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Sequence
 from fnmatch import fnmatchcase

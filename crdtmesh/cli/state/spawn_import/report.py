@@ -1,7 +1,5 @@
 """The result of an import, as text and as JSON. Its size does not depend on the number of rows."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from enum import Enum

@@ -1,7 +1,5 @@
 """Converts the cells of a CSV file to the types of their columns."""
 
-from __future__ import annotations
-
 import base64
 import json
 import math

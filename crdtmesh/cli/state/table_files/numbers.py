@@ -1,7 +1,5 @@
 """Numbers as files spell them: decimal marks, groups of digits, and missing values."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Collection

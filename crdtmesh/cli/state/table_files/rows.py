@@ -1,7 +1,5 @@
 """Checks the rows of a file as a node would, so that a bad file writes nothing."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Iterable, Iterator, Mapping

@@ -1,7 +1,5 @@
 """What the rows of a table say about the columns of a later file."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Recognises the row with which a spreadsheet sums up the others."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from typing import Final

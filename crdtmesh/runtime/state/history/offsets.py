@@ -209,7 +209,7 @@ class OffsetProgress:
         latest: the note numbers that the activation's latest write covers.
     """
 
-    __slots__ = ("_previous", "confirmed", "copied", "kept", "latest", "life")
+    __slots__ = ("_previous", "confirmed", "copied", "latest", "life", "secured")
 
     def __init__(self, life: int) -> None:
         self.life = life

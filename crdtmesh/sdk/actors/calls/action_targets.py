@@ -1,7 +1,5 @@
 """Finds the actor, the name and the payload for a call that is given as an action, such as `Cashier.charge`."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 

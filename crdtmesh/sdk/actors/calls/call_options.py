@@ -1,7 +1,5 @@
 """Encodes a call's options as metadata, and decodes its result."""
 
-from __future__ import annotations
-
 import functools
 import json
 from collections.abc import Mapping
@@ -17,6 +15,10 @@ from crdtmesh.sdk.values.checks import Check, Mismatch, Purpose, check_for
 from crdtmesh.sdk.values.type_variables import AnswerT
 from crdtmesh.wire import payloads
 from crdtmesh.wire.model_notes import apply_notes
+lazy from crdtmesh.sdk.actors.calls.results import with_lists
+lazy from crdtmesh.sdk.transport.calls import error_code, outcome_of
+lazy from crdtmesh.wire.gen.crdtmesh.v1.values_pb2 import Value
+lazy from crdtmesh.wire.values import plain_from_value
 
 
 def with_terms(
@@ -39,8 +41,6 @@ def with_terms(
 
 def job_error(text: str) -> CallError:
     """Decodes the failure that a node passes to a job's reply action."""
-    from crdtmesh.sdk.transport.calls import error_code, outcome_of
-
     failure = json.loads(text)
     return error_for(
         error_code(failure["code"]), failure["message"], outcome_of(failure["outcome"]), failure["refusal"]
@@ -104,8 +104,4 @@ def answer_as(
 
 def _state_in(payload: bytes) -> Any:
     """Returns the value of a CRDT, which the built-in action `get` has sent."""
-    from crdtmesh.sdk.actors.calls.results import with_lists
-    from crdtmesh.wire.gen.crdtmesh.v1.values_pb2 import Value
-    from crdtmesh.wire.values import plain_from_value
-
     return with_lists(plain_from_value(Value.FromString(payload))[1])

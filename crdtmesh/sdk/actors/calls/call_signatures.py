@@ -5,16 +5,12 @@ first is needed because only a plain type variable lets a checker read `"paid"` 
 options equal to the parameters of the methods.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from datetime import datetime
-from typing import TYPE_CHECKING, ParamSpec, Protocol, Self, TypedDict, TypeVar, TypeVarTuple, Unpack, overload
+from typing import ParamSpec, Protocol, Self, TypedDict, TypeVar, TypeVarTuple, Unpack, overload
 
 from crdtmesh.common.durations import Duration
-
-if TYPE_CHECKING:
-    from crdtmesh.sdk.actors.typed_actions import Callee
+lazy from crdtmesh.sdk.actors.typed_actions import Callee
 
 P = ParamSpec("P")
 Argument = TypeVar("Argument")

@@ -1,7 +1,5 @@
 """An action as its callers see it: its name, and how their arguments become one payload."""
 
-from __future__ import annotations
-
 import functools
 import inspect
 from typing import Any, NamedTuple

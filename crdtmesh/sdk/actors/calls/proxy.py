@@ -1,7 +1,5 @@
 """An actor as an object, whose methods are its actions."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Any, Protocol
 

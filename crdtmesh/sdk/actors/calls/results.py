@@ -1,7 +1,5 @@
 """Encodes what a handler returns or yields."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from crdtmesh.wire import payloads

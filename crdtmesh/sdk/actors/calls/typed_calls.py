@@ -4,15 +4,13 @@ The decorators translate such a call to the form with names, which is the only o
 `call_signatures` describes both forms to type checkers.
 """
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar, cast
+from typing import Any, Concatenate, ParamSpec, TypeVar, cast
 
-if TYPE_CHECKING:
-    from crdtmesh.sdk.actors.calls import call_signatures as signatures
-    from crdtmesh.sdk.actors.typed_actions import AnyContext
+lazy from crdtmesh.sdk.actors.calls import call_signatures as signatures
+lazy from crdtmesh.sdk.actors.calls.action_targets import take_call
+lazy from crdtmesh.sdk.actors.typed_actions import AnyContext
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -33,9 +31,6 @@ def _of_turn(function: Callable[..., R]) -> Callable[..., R]:
     def call(self: AnyContext, /, *values: Any, **options: Any) -> R:
         if not starts_with_action(values):
             return function(self, *values, **options)
-        from crdtmesh.sdk.actors.calls.action_targets import (
-            take_call,  # late, so that declaring actors loads no protobuf
-        )
 
         (system, name, parent), action, argument, _ = take_call(values, options, own=self.ref)
         return function(self, name, action, argument, parent=parent, system=system, **options)

@@ -1,10 +1,9 @@
 """The context of a turn: the state, caller and metadata that a handler sees, and the effects that it may request."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any, Final, Generic, Protocol, TypeVar
+from typing import Any, Final, Generic, Protocol, TypeVar
+lazy from threading import Event
 
 from crdtmesh.common.call_metadata import (
     ATTEMPT_METADATA,
@@ -23,18 +22,16 @@ from crdtmesh.sdk.actors.context.own_name import Others, OwnName
 from crdtmesh.sdk.actors.context.passed_metadata import without_identity
 from crdtmesh.sdk.transport.refs import ActorRef
 from crdtmesh.sdk.values.type_variables import AnswerT, StateT
-
-if TYPE_CHECKING:
-    from threading import Event
-
-    from crdtmesh.sdk.actors.applies import Journal
-    from crdtmesh.sdk.actors.context.effects import RequestedEffects
-    from crdtmesh.sdk.actors.context.job_ids import JobIds
-    from crdtmesh.sdk.actors.context.progress import Progress
-    from crdtmesh.sdk.actors.context.responses import Response
-    from crdtmesh.sdk.actors.typed_actions import Callee
-    from crdtmesh.sdk.errors import CallError
-    from crdtmesh.sdk.values.other_fields import OtherFields
+lazy from crdtmesh.sdk.actors.applies import Journal
+lazy from crdtmesh.sdk.actors.calls.action_targets import own_action_name
+lazy from crdtmesh.sdk.actors.calls.call_options import job_error, with_expiry, with_terms
+lazy from crdtmesh.sdk.actors.context.effects import RequestedEffects, check_job_limits, job_metadata
+lazy from crdtmesh.sdk.actors.context.job_ids import JobIds
+lazy from crdtmesh.sdk.actors.context.progress import Progress
+lazy from crdtmesh.sdk.actors.context.responses import Response, read_headers
+lazy from crdtmesh.sdk.actors.typed_actions import Callee
+lazy from crdtmesh.sdk.errors import CallError
+lazy from crdtmesh.sdk.values.other_fields import OtherFields
 
 T = TypeVar("T")
 
@@ -166,8 +163,6 @@ class Context(Generic[StateT]):
         not included.
         """
         if isinstance(self._headers, str):  # still JSON; parsed lazily because few actions read headers
-            from crdtmesh.sdk.actors.context.responses import read_headers
-
             self._headers = read_headers(self._headers)
         return self._headers
 
@@ -201,8 +196,6 @@ class Context(Generic[StateT]):
     @property
     def error(self) -> CallError | None:
         """In a job's reply action: the error that `job.result()` raises, such as `Refused`; None if it succeeded."""
-        from crdtmesh.sdk.actors.calls.call_options import job_error
-
         text = self.metadata.get(JOB_ERROR_METADATA)
         return None if text is None else job_error(text)
 
@@ -343,8 +336,6 @@ class Context(Generic[StateT]):
         if metadata and self.metadata:
             metadata = without_identity(metadata, self.metadata)
         if existing or operation_id or node or expires is not None:
-            from crdtmesh.sdk.actors.calls.call_options import with_expiry, with_terms
-
             metadata = with_expiry(with_terms(metadata, None, operation_id, node, existing=existing), expires)
         if system in ("", self.system):
             parent = self._template_of(actor, parent)
@@ -399,9 +390,6 @@ class Context(Generic[StateT]):
             PayloadError: the payload can't be serialized.
             ValueError: as for `effect`, or the id, a duration or the priority is invalid.
         """
-        from crdtmesh.sdk.actors.calls.action_targets import own_action_name
-        from crdtmesh.sdk.actors.context.effects import check_job_limits, job_metadata
-
         named = job_metadata(job_id, result_ttl, timeout, metadata, priority)
         check_job_limits(named)
         if answers:
@@ -497,8 +485,6 @@ class Context(Generic[StateT]):
 
     def _responds(self) -> Response:
         if self.response is None:
-            from crdtmesh.sdk.actors.context.responses import Response
-
             self.response = Response()
         return self.response
 
@@ -508,9 +494,6 @@ class Context(Generic[StateT]):
 
     def _asked(self) -> RequestedEffects:
         if self.asks is None:
-            # Imported late, so that declaring actors does not load protobuf.
-            from crdtmesh.sdk.actors.context.effects import RequestedEffects
-
             self.asks = RequestedEffects()
         return self.asks
 

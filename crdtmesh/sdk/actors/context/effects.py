@@ -1,7 +1,5 @@
 """Builds the protobuf messages (Spawn's protocol) for a turn's effects. `Context` documents each effect."""
 
-from __future__ import annotations
-
 import math
 import secrets
 import time

@@ -3,15 +3,11 @@
 It is a subclass of `str`, so that programs that use `ctx.actor` as a string keep working.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator
-from typing import TYPE_CHECKING, Any, Protocol, Self, TypeVar, overload
+from typing import Any, Protocol, Self, TypeVar, overload
 
 from crdtmesh.common.durations import Duration
-
-if TYPE_CHECKING:
-    from crdtmesh.sdk.actors.calls.proxy import ActorProxy
+lazy from crdtmesh.sdk.actors.calls.proxy import ActorProxy
 
 A = TypeVar("A")
 

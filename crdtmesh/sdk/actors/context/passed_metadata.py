@@ -4,8 +4,6 @@ Such a copy includes the identity of the running call. With it, a target would t
 first, and apply only that one.
 """
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import itertools

@@ -1,7 +1,5 @@
 """Collects the progress reports of a job's handler, from any thread, and rate-limits them."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Final

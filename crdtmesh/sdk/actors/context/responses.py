@@ -1,7 +1,5 @@
 """Response headers, trailers and gRPC statuses, for calls that come through a contract (a user's gRPC service)."""
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Mapping

@@ -1,15 +1,12 @@
 """`StatusError`, with which an action returns a gRPC status to callers of a user's `.proto` service."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Final, Literal, TypeAlias, get_args
+from typing import Final, Literal, TypeAlias, get_args
+
+lazy from google.protobuf.any_pb2 import Any as AnyMessage
+lazy from google.protobuf.message import Message
 
 from crdtmesh.sdk.names import nearest
-
-if TYPE_CHECKING:
-    from google.protobuf.any_pb2 import Any as AnyMessage
-    from google.protobuf.message import Message
 
 StatusCode: TypeAlias = Literal[
     "cancelled",
@@ -78,7 +75,6 @@ class StatusError(Exception):
 
 
 def _packed(message: Message) -> AnyMessage:
-    from google.protobuf.any_pb2 import Any as AnyMessage
 
     if isinstance(message, AnyMessage):
         return message

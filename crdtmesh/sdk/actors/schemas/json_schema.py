@@ -4,8 +4,6 @@ A host sends the schemas with its registration. They are used for input forms, O
 validate calls; `binding` does that.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import enum
 import inspect

@@ -1,7 +1,5 @@
 """Judges whether a release can read the states and the queued work that a mesh has stored. No handler runs."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import partial

@@ -1,7 +1,5 @@
 """TypeScript types of an actor system: each action's argument and answer as JSON, from its JSON Schemas."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator, Mapping

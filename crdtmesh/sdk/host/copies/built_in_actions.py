@@ -1,7 +1,5 @@
 """The actions that a host has for every single-writer state: the read of an outdated state, and its migration."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from crdtmesh.common.call_metadata import MIGRATE_ACTION, READ_ACTIONS

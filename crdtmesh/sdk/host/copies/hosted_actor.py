@@ -1,7 +1,5 @@
 """The host's record of each actor on a stream, and records of turns that are queued or suspended."""
 
-from __future__ import annotations
-
 import contextvars
 import types
 from collections import deque

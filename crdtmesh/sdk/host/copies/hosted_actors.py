@@ -1,7 +1,5 @@
 """The actors of one host stream: the numbers (handles) by which the node names them, their records and their states."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from crdtmesh.crdts.errors import CrdtError

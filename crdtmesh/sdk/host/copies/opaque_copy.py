@@ -4,8 +4,6 @@ A handler may change `ctx.state` in place or assign a new value. The answer of a
 changed, and no state otherwise.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any, Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Decodes the node's updates of a CRDT state, and applies them to the host's copy."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 

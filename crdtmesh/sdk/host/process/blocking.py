@@ -6,8 +6,6 @@ paused, and a job that holds the GIL for as long as it likes, in one call of a C
 stream's step may wait for hours, so it counts as idle.
 """
 
-from __future__ import annotations
-
 import asyncio
 import faulthandler
 import os

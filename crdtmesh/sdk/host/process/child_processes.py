@@ -5,8 +5,6 @@ three further ways: by the ids that the forks report, by a variable in the envir
 ran, and by the host's session if it has its own. This module is not used on Windows.
 """
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import os

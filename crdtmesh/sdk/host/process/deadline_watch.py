@@ -8,8 +8,6 @@ runs, because it also counts the time for which the machine is paused. A stream'
 does not turn the backup on.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import faulthandler

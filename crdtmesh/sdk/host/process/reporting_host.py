@@ -1,7 +1,5 @@
 """A host in a child process, as its supervisor knows it from its `reports`."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import importlib.util

@@ -1,7 +1,5 @@
 """A host's reports to the process that replaces it when its code changes; `reporting_host` reads them."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import hashlib

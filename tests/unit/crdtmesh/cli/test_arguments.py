@@ -253,7 +253,7 @@ def test_a_last_attempt_that_a_busy_machine_holds_up_keeps_the_advice(monkeypatc
             await asyncio.sleep(timeout_s)
         raise NotConnected(f"attempt {len(attempts)}", outcome="not_applied")
 
-    monkeypatch.setattr("crdtmesh.sdk.transport.connection.open_channel", refused_then_held_up)
+    monkeypatch.setattr("crdtmesh.cli.support.client.open_channel", refused_then_held_up)
     ran = CliRunner().invoke(cli, ["members", "--endpoint", "127.0.0.1:1", "--timeout", "0.5"])
 
     assert "error: attempt 1; start a node with crdtmesh up" in ran.output
@@ -267,7 +267,7 @@ def test_stalled_node_is_awaited_once_and_no_second_start_is_suggested(monkeypat
         waits_s.append(timeout_s)
         return await open_channel(address, timeout_s=timeout_s)
 
-    monkeypatch.setattr("crdtmesh.sdk.transport.connection.open_channel", recorded)
+    monkeypatch.setattr("crdtmesh.cli.support.client.open_channel", recorded)
     with socket.create_server(("127.0.0.1", 0)) as still:
         endpoint = f"127.0.0.1:{still.getsockname()[1]}"
         ran = CliRunner().invoke(cli, ["members", "--endpoint", endpoint, "--timeout", "1"])

@@ -76,7 +76,7 @@ def test_repeated_id_is_dropped_once(client):
 
 
 def test_truncated_list_of_calls_says_so_in_json(client, monkeypatch):
-    monkeypatch.setattr("crdtmesh.sdk.client.durable_calls.durable_calls_of", AsyncMock(return_value=([], 5, None)))
+    monkeypatch.setattr("crdtmesh.cli.actors.calls.durable_calls_of", AsyncMock(return_value=([], 5, None)))
 
     assert json.loads(run("calls --format json").stdout)["has_more"]
 
@@ -108,7 +108,7 @@ def test_output_of_the_module_stays_out_of_generated_types(tmp_path, monkeypatch
 
 def test_failed_start_of_the_demo_is_reported_in_json(tmp_path, monkeypatch):
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
-    monkeypatch.setattr("crdtmesh.trial.demo.run", AsyncMock(side_effect=StartError("no\nports")))
+    monkeypatch.setattr("crdtmesh.cli.node.demo.run", AsyncMock(side_effect=StartError("no\nports")))
     ran = run("demo --format json")
 
     assert (1, {"error": "no\nports"}) == (ran.exit_code, json.loads(ran.stderr.splitlines()[0]))
@@ -120,6 +120,6 @@ def test_terminated_demo_removes_its_folder(tmp_path, monkeypatch):
         await asyncio.sleep(60)
 
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
-    monkeypatch.setattr("crdtmesh.trial.demo.run", terminated)
+    monkeypatch.setattr("crdtmesh.cli.node.demo.run", terminated)
 
     assert (128 + signal.SIGTERM, []) == (run("demo").exit_code, list(tmp_path.iterdir()))

@@ -11,7 +11,7 @@ from crdtmesh.config.settings import NodeConfig
 
 @pytest.mark.parametrize(("mode", "is_qualified"), [("sync", False), ("interval(50)", True), ("none", True)])
 def test_second_ctrl_c_warns_of_keys_without_sync_durability(mode, is_qualified, monkeypatch, capfd):
-    monkeypatch.setattr("crdtmesh.node.data.location.goes_with_node", lambda _: False)
+    monkeypatch.setattr("crdtmesh.cli.node.up.goes_with_node", lambda _: False)
     monkeypatch.setattr(up.os, "_exit", sys.exit)
 
     with pytest.raises(SystemExit):

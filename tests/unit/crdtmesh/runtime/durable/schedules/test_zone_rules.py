@@ -121,7 +121,7 @@ def test_unreadable_schedule_is_reported_and_resumes_with_its_progress(install, 
     after(node, DAY_MS)
     assert 1 == ticks(host)
     with monkeypatch.context() as shortage:
-        shortage.setattr(zone_rules, "load_zone", no_descriptor)
+        shortage.setattr("crdtmesh.common.cron_times.load_zone", no_descriptor)
         clear_caches()
         restart(node, now_ns=node.now_ns)
         host = node.connect(reporting(""))
