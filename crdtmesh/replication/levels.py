@@ -44,28 +44,28 @@ __all__ = [
     "voters_key",
 ]
 
-VOTERS_PREFIX: Final = mesh_kinds.VOTERS.prefix
-VOTERS_TYPE: Final = mesh_kinds.VOTERS.type_name
+VOTERS_PREFIX: Final[str] = mesh_kinds.VOTERS.prefix
+VOTERS_TYPE: Final[str] = mesh_kinds.VOTERS.type_name
 
-NON_VOTERS_KEY: Final = mesh_kinds.NON_VOTERS.key()
+NON_VOTERS_KEY: Final[EntryKey] = mesh_kinds.NON_VOTERS.key()
 """The entry that lists the members which need not be voters. Under `voters_max` it lists the voters too."""
 
-CANDIDATES_KEY: Final = mesh_kinds.CANDIDATES.key()
+CANDIDATES_KEY: Final[EntryKey] = mesh_kinds.CANDIDATES.key()
 """The entry with the mesh's `voters_max` and each node's settings for it.
 
 It shares the shard of the non-voter list, so that a new node receives both together.
 """
 
-REMOVAL_KEY: Final = mesh_kinds.NEXT_REMOVAL.key()
+REMOVAL_KEY: Final[EntryKey] = mesh_kinds.NEXT_REMOVAL.key()
 """The entry in which a majority records which node is removed from the voter lists next."""
 
-REMOVED_FROM_KEY: Final = mesh_kinds.REMOVED_FROM.key()
+REMOVED_FROM_KEY: Final[EntryKey] = mesh_kinds.REMOVED_FROM.key()
 """The entry that names the voter list from which a node was last removed under `voters_max`.
 
 It is written atomically with the removal, so it shares the list's shard. See `VoterRegistrations.is_early`.
 """
 
-FOUNDED_KEY: Final = mesh_kinds.BOOTSTRAP.key()
+FOUNDED_KEY: Final[EntryKey] = mesh_kinds.BOOTSTRAP.key()
 """The entry that records which node created the mesh, and how long that node was the only voter.
 
 If two single-node meshes meet, this age decides which of them joins the other.

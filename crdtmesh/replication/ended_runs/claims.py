@@ -13,10 +13,10 @@ from crdtmesh.replication.levels import MESH_SYSTEM
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.shards.systems import Systems
 
-CLAIMS_KEY: Final = mesh_kinds.RUN_CLAIMS.key()
+CLAIMS_KEY: Final[EntryKey] = mesh_kinds.RUN_CLAIMS.key()
 """Maps a run's replica id, in hex, to its `Claim`. A run replaces the claims of its predecessors."""
 
-CONFIRMATIONS_KEY: Final = mesh_kinds.RUN_CONFIRMATIONS.key()
+CONFIRMATIONS_KEY: Final[EntryKey] = mesh_kinds.RUN_CONFIRMATIONS.key()
 """Maps a member's name to the concatenated digests of the claims that it has confirmed."""
 
 LAGGING: Final = bytes(REPLICA_ID_BYTES)

@@ -4,25 +4,33 @@ from typing import Final
 
 from crdtmesh.common.entry_keys import MESH_SYSTEM
 from crdtmesh.replication.hidden import companion_kinds, mesh_kinds
-from crdtmesh.replication.hidden.kind import SEPARATOR, Change, Deletion, Listing, Transfer
+from crdtmesh.replication.hidden.kind import SEPARATOR, Change, Deletion, HiddenKind, Listing, Transfer
 from crdtmesh.replication.outputs import EntryKey
 
-KINDS: Final = (*mesh_kinds.KINDS, *companion_kinds.KINDS)
+KINDS: Final[tuple[HiddenKind, ...]] = (*mesh_kinds.KINDS, *companion_kinds.KINDS)
 
-RUNTIME_PREFIXES: Final = tuple([kind.prefix for kind in mesh_kinds.KINDS if kind.change is Change.RUNTIME])
-SETTINGS: Final = tuple([kind for kind in KINDS if kind.change is Change.SETTING])
-OF_SCHEDULER: Final = tuple([kind for kind in KINDS if kind.change is Change.SCHEDULER])
+RUNTIME_PREFIXES: Final[tuple[str, ...]] = tuple(
+    [kind.prefix for kind in mesh_kinds.KINDS if kind.change is Change.RUNTIME]
+)
+SETTINGS: Final[tuple[HiddenKind, ...]] = tuple([kind for kind in KINDS if kind.change is Change.SETTING])
+OF_SCHEDULER: Final[tuple[HiddenKind, ...]] = tuple([kind for kind in KINDS if kind.change is Change.SCHEDULER])
 
-PREFIXES_IN_STEPS: Final = tuple([kind.prefix for kind in mesh_kinds.KINDS if kind.transfer is Transfer.IN_STEPS])
+PREFIXES_IN_STEPS: Final[tuple[str, ...]] = tuple(
+    [kind.prefix for kind in mesh_kinds.KINDS if kind.transfer is Transfer.IN_STEPS]
+)
 _MARKS_IN_STEPS: Final = tuple([kind.mark for kind in companion_kinds.KINDS if kind.transfer is Transfer.IN_STEPS])
 
-DELETED_BY_MARK: Final = tuple([kind for kind in KINDS if kind.deletion is Deletion.BY_MARK])
+DELETED_BY_MARK: Final[tuple[HiddenKind, ...]] = tuple([kind for kind in KINDS if kind.deletion is Deletion.BY_MARK])
 
-PRIVATE_PREFIXES: Final = tuple(
+PRIVATE_PREFIXES: Final[tuple[str, ...]] = tuple(
     [kind.prefix for kind in mesh_kinds.KINDS if kind.listing is Listing.OPERATORS and not kind.mark]
 )
-OWN_SYSTEM_PREFIXES: Final = tuple([kind.prefix for kind in mesh_kinds.KINDS if kind.listing is Listing.OWN_SYSTEMS])
-FILTERED_KEYS: Final = tuple([kind.prefix for kind in mesh_kinds.KINDS if kind.listing is Listing.OWN_ITEMS])
+OWN_SYSTEM_PREFIXES: Final[tuple[str, ...]] = tuple(
+    [kind.prefix for kind in mesh_kinds.KINDS if kind.listing is Listing.OWN_SYSTEMS]
+)
+FILTERED_KEYS: Final[tuple[str, ...]] = tuple(
+    [kind.prefix for kind in mesh_kinds.KINDS if kind.listing is Listing.OWN_ITEMS]
+)
 
 _BOOKKEEPING_PREFIXES: Final = tuple([kind.prefix for kind in mesh_kinds.KINDS if kind.is_bookkeeping and kind.prefix])
 

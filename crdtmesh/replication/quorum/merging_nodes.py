@@ -6,10 +6,11 @@ from typing import Final
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.hidden import mesh_kinds
 from crdtmesh.replication.kernel import Kernel
+from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.update import Update
 from crdtmesh.replication.updates import Updates
 
-MERGING_KEY: Final = mesh_kinds.MERGING.key()
+MERGING_KEY: Final[EntryKey] = mesh_kinds.MERGING.key()
 
 
 class MergingNodes:

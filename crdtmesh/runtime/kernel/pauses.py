@@ -12,10 +12,11 @@ from typing import Any, Final, NamedTuple
 
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.hidden import mesh_kinds
+from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
 from crdtmesh.runtime.address import ActorAddress
 
-PAUSES: Final = mesh_kinds.PAUSED_QUEUES.key()
+PAUSES: Final[EntryKey] = mesh_kinds.PAUSED_QUEUES.key()
 
 PAUSES_MAX: Final = 1_000
 """The most pauses, and the most records of resumes. Each change decodes them all, which takes some milliseconds."""

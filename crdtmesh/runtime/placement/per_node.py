@@ -13,10 +13,11 @@ from typing import Any, Final
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.hidden import mesh_kinds
+from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
 from crdtmesh.runtime.address import ActorAddress, declared_as
 
-PER_NODE_KEY: Final = mesh_kinds.PER_NODE_ACTORS.key()
+PER_NODE_KEY: Final[EntryKey] = mesh_kinds.PER_NODE_ACTORS.key()
 """The entry that has the pair (system, stored name) of each per-node actor."""
 
 

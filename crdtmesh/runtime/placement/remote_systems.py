@@ -10,6 +10,7 @@ from typing import Final
 
 from crdtmesh.common.call_metadata import JOB_METADATA
 from crdtmesh.replication.hidden import mesh_kinds
+from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
 from crdtmesh.runtime.address import ActorAddress, declared_as
 from crdtmesh.runtime.definition import ActorDefinition
@@ -17,7 +18,7 @@ from crdtmesh.runtime.errors import ErrorCode, RegistrationRefused
 from crdtmesh.runtime.state.linearizable_registers import current
 from crdtmesh.runtime.workflow import Invocation
 
-SITE_ID_KEY: Final = mesh_kinds.SITE_ID.key()
+SITE_ID_KEY: Final[EntryKey] = mesh_kinds.SITE_ID.key()
 """The register with the id by which other meshes recognise this mesh. It is linearizable, so the id never changes."""
 
 

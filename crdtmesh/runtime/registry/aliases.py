@@ -12,10 +12,11 @@ from typing import Final, NamedTuple
 from crdtmesh.common.entry_keys import INSTANCE_SEPARATOR
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.hidden import mesh_kinds
+from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
 from crdtmesh.runtime.address import ActorAddress, address_of, state_key
 
-ALIASES: Final = mesh_kinds.ALIASES.key()
+ALIASES: Final[EntryKey] = mesh_kinds.ALIASES.key()
 
 
 class Alias(NamedTuple):

@@ -24,7 +24,7 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
 
 COUNTER_TYPE: Final = BOUNDED_COUNTER.name
-RECORD_TYPE: Final = mesh_kinds.RIGHTS_SHARES.type_name
+RECORD_TYPE: Final[str] = mesh_kinds.RIGHTS_SHARES.type_name
 
 _PREFIX: Final = mesh_kinds.RIGHTS_SHARES.prefix
 

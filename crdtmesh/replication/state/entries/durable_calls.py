@@ -11,21 +11,21 @@ from typing import Final
 from crdtmesh.replication.hidden import companion_kinds, mesh_kinds
 from crdtmesh.replication.outputs import EntryKey
 
-CALLS_MARK: Final = companion_kinds.OUTBOX_CALL.mark
+CALLS_MARK: Final[str] = companion_kinds.OUTBOX_CALL.mark
 """Separates an actor's state key from the call's name in the key of an outbox call."""
 
-DEAD_LETTER_MARK: Final = companion_kinds.DEAD_LETTER.mark
+DEAD_LETTER_MARK: Final[str] = companion_kinds.DEAD_LETTER.mark
 """Separates an actor's state key from the call's name in the key of a dead letter.
 
 The name is empty if the failed call was submitted directly instead of by an actor's turn.
 """
 
-JOB_PREFIX: Final = mesh_kinds.JOB.prefix
+JOB_PREFIX: Final[str] = mesh_kinds.JOB.prefix
 """Key prefix of a job's record and of the hidden entries that belong to it, in the internal system `_mesh`."""
 
-CALL_TYPE: Final = companion_kinds.OUTBOX_CALL.type_name
+CALL_TYPE: Final[str] = companion_kinds.OUTBOX_CALL.type_name
 
-BLOCK_TYPE: Final = companion_kinds.MESSAGE_BLOCK.type_name
+BLOCK_TYPE: Final[str] = companion_kinds.MESSAGE_BLOCK.type_name
 """The data type of an entry that holds a block of durable messages (`runtime.topics.message_blocks`)."""
 
 

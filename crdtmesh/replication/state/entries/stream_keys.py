@@ -4,8 +4,8 @@ from typing import Final
 
 from crdtmesh.replication.hidden import companion_kinds
 
-STREAM_MARK: Final = companion_kinds.STREAM.mark
+STREAM_MARK: Final[str] = companion_kinds.STREAM.mark
 """Appended to a stream's name to form the key of its head. The keys of its blocks and operation ids begin with that."""
 
-STREAM_TYPE: Final = companion_kinds.STREAM.type_name
+STREAM_TYPE: Final[str] = companion_kinds.STREAM.type_name
 """The type of a stream's head and blocks."""

@@ -28,7 +28,7 @@ from crdtmesh.replication.state.shards.systems import Systems
 Part = tuple[EntryKey, Sequence[Operation]]
 """One entry of an update, and its operations."""
 
-JOURNAL_MARK: Final = companion_kinds.JOURNAL_PAGE.mark
+JOURNAL_MARK: Final[str] = companion_kinds.JOURNAL_PAGE.mark
 """Follows an entry's key in the key of each of its pages."""
 
 # A page takes no further blocks beyond these. The time bounds how long a result outlasts its ten minutes, and the

@@ -27,7 +27,7 @@ from crdtmesh.runtime.state.history.offsets import offset_in
 from crdtmesh.runtime.state.history.reading import EventsLost, tail_in
 from crdtmesh.runtime.state.linearizable_registers import live_lineage
 
-GAPS_MARK: Final = companion_kinds.GAPS.mark
+GAPS_MARK: Final[str] = companion_kinds.GAPS.mark
 
 # The most ranges of missed events that are recorded separately for one projection. Further missed events are only
 # counted, in one overflow record for each handler and cause.

@@ -24,12 +24,12 @@ from crdtmesh.runtime.address import ActorAddress, address_of, state_key
 from crdtmesh.runtime.definition import OPAQUE_TYPE, Follow, Handler
 from crdtmesh.runtime.state.history.offsets import SOURCE_BYTES
 
-FOLLOWS_MARK: Final = companion_kinds.TRACK_START.mark
+FOLLOWS_MARK: Final[str] = companion_kinds.TRACK_START.mark
 """Marks the keys of a projection's hidden entries, which hold its handlers, their start times and its missed events."""
 
-TRACKS_MARK: Final = companion_kinds.TRACKS.mark
-MAP_TYPE: Final = companion_kinds.TRACKS.type_name
-SINCE_TYPE: Final = companion_kinds.TRACK_START.type_name
+TRACKS_MARK: Final[str] = companion_kinds.TRACKS.mark
+MAP_TYPE: Final[str] = companion_kinds.TRACKS.type_name
+SINCE_TYPE: Final[str] = companion_kinds.TRACK_START.type_name
 
 # How many earlier names of a handler's method are remembered. More than one is needed, because hosts of two or three
 # releases of the program may run at the same time.

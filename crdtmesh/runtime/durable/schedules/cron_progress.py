@@ -23,7 +23,7 @@ from crdtmesh.runtime.address import ActorAddress, address_of, declared_as, stat
 from crdtmesh.runtime.definition import OPAQUE_TYPE
 from crdtmesh.runtime.state.durable_calls import turn_name
 
-CRON_MARK: Final = companion_kinds.CRON.mark
+CRON_MARK: Final[str] = companion_kinds.CRON.mark
 """Key infix, after an actor's key, of its cron schedules and of the registers that store their progress."""
 
 CRON_BUCKETS: Final = 64

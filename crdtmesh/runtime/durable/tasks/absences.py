@@ -20,6 +20,7 @@ from typing import Any, Final
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.hidden import mesh_kinds
+from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.kernel.kernel import Kernel
 from crdtmesh.runtime.model.phases import TimedTask
 
@@ -35,7 +36,7 @@ RETURN_NS: Final = 600_000_000_000
 # How far ahead a peer's wrong clock may date a parting.
 _AHEAD_MS_MAX: Final = 24 * 3_600_000
 
-PARTINGS_KEY: Final = mesh_kinds.PARTINGS.key()
+PARTINGS_KEY: Final[EntryKey] = mesh_kinds.PARTINGS.key()
 
 
 class Absences:

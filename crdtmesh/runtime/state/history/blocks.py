@@ -40,7 +40,7 @@ PARTS: Final = BLOCK // PART
 # remove the rest.
 CLEARED_MAX: Final = 32
 
-EVENTS_MARK: Final = companion_kinds.HISTORY_BLOCK.mark
+EVENTS_MARK: Final[str] = companion_kinds.HISTORY_BLOCK.mark
 """Marks the entries that hold an actor's events. Their keys are the key of the state, this mark, and a suffix."""
 
 PART_MARK: Final = f"{SEPARATOR}part{SEPARATOR}"
@@ -50,8 +50,8 @@ PART_MARK: Final = f"{SEPARATOR}part{SEPARATOR}"
 # limit is low because the entry is written together with the state, which may take 3 of the 4 MiB of a write.
 SHARED_BYTES_MAX: Final = 384 * 1024
 
-OPEN_TYPE: Final = companion_kinds.HISTORY_INDEX.type_name
-BLOCK_TYPE: Final = companion_kinds.HISTORY_BLOCK.type_name
+OPEN_TYPE: Final[str] = companion_kinds.HISTORY_INDEX.type_name
+BLOCK_TYPE: Final[str] = companion_kinds.HISTORY_BLOCK.type_name
 
 # The limit on the decompressed size of a block of events, as a guard against corrupt data. The size of real events is
 # already bounded, because they were once embedded in a state.

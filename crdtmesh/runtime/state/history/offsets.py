@@ -45,10 +45,10 @@ MOVED_AT_ONCE: Final = 32
 SOURCE_BYTES: Final = 12
 """The size of the hash that identifies an offset. It covers the source actor and the projection's handler."""
 
-PLACES_MARK: Final = companion_kinds.OFFSET.mark
+PLACES_MARK: Final[str] = companion_kinds.OFFSET.mark
 """Marks the entries that hold a projection's offsets. Their keys are the key of the state, this mark, and a suffix."""
 
-PLACE_TYPE: Final = companion_kinds.OFFSET.type_name
+PLACE_TYPE: Final[str] = companion_kinds.OFFSET.type_name
 
 _HEAD: Final = Struct(">QQ")
 """The header of a projection's embedded offsets.

@@ -25,7 +25,7 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.update import Part
 
-ROWS_MARK: Final = companion_kinds.VIEW_ROW.mark
+ROWS_MARK: Final[str] = companion_kinds.VIEW_ROW.mark
 
 # The most view rows that one write moves out of a projection's state, into separate entries. The write may move offsets
 # too. Rows and offsets together must stay below COMPANIONS_PER_EVENT_MAX, so that the write is atomic.

@@ -37,8 +37,8 @@ from crdtmesh.runtime.state.ancestry import UNKNOWN_BIRTH_MS
 from crdtmesh.runtime.state.history.offsets import delivery_in
 from crdtmesh.runtime.state.receipts import CALL_CHARS, parse_attempt, receipts_in
 
-MARK: Final = companion_kinds.SITE_WORK.mark
-TYPE: Final = companion_kinds.SITE_WORK.type_name
+MARK: Final[str] = companion_kinds.SITE_WORK.mark
+TYPE: Final[str] = companion_kinds.SITE_WORK.type_name
 
 RETAINED_MS: Final = OVERDUE_MS_MAX + 24 * 3_600_000
 """How long a record lasts after an attempt. The site may retry its dead letter for a week."""
