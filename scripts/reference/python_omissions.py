@@ -7,7 +7,7 @@ from typing import Final
 # Members without an underscore that only the SDK's other modules use, by the name of their class.
 _INTERNAL: Final = {
     "ActorTestKit": {"call"},
-    "ChannelMessage": {"durable"},
+    "ChannelMessage": {"kept"},
     "Client": {"unary"},
     "Context": {"asks", "calls", "job_ids", "journal", "response", "spec", "steps", "surroundings"},
     "Lock": {"__init__"},
