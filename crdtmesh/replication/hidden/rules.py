@@ -2,9 +2,8 @@
 
 from typing import Final
 
-from crdtmesh.common.entry_keys import MESH_SYSTEM
 from crdtmesh.replication.hidden import companion_kinds, mesh_kinds
-from crdtmesh.replication.hidden.kind import SEPARATOR, Change, Deletion, HiddenKind, Listing, Transfer
+from crdtmesh.replication.hidden.kind import Change, Deletion, HiddenKind, Listing, Transfer
 from crdtmesh.replication.outputs import EntryKey
 
 KINDS: Final[tuple[HiddenKind, ...]] = (*mesh_kinds.KINDS, *companion_kinds.KINDS)
@@ -43,9 +42,3 @@ def is_announced_in_steps(companion: str) -> bool:
 def is_bookkeeping(key: EntryKey) -> bool:
     """Whether an entry of `_mesh`, or a companion of one, holds no user's data."""
     return key.key.startswith(_BOOKKEEPING_PREFIXES) or mesh_kinds.ANNOUNCEMENT.includes(key)
-
-
-def is_undeclared(key: EntryKey) -> bool:
-    """Whether an entry is hidden, and of no declared kind."""
-    is_hidden = key.system == MESH_SYSTEM or SEPARATOR in key.key
-    return is_hidden and not any(kind.includes(key) for kind in KINDS)

@@ -6,8 +6,9 @@ import pytest
 
 from crdtmesh.replication.hidden import companion_kinds, mesh_kinds
 from crdtmesh.replication.hidden.kind import HiddenKind
-from crdtmesh.replication.hidden.rules import KINDS, is_undeclared
+from crdtmesh.replication.hidden.rules import KINDS
 from crdtmesh.replication.outputs import EntryKey
+from simulations.checks.hidden_entries import is_undeclared
 
 
 @pytest.mark.parametrize("module", [mesh_kinds, companion_kinds], ids=["mesh", "companions"])
@@ -30,6 +31,7 @@ def test_each_owner_exists():
         (EntryKey("shop", "milk\0expires\0PNCounter", "MVRegister"), False),
         (EntryKey("shop", "milk\0expires\0PNCounter", "ORSet"), True),
         (EntryKey("shop", "milk\0notes", "ORSet"), True),
+        (EntryKey("_mesh", "queue\x1fshop\x1ftill", "LWWMap"), False),
         (EntryKey("_mesh", "n1", "LWWRegister"), False),
         (EntryKey("_mesh", "job\x1fj1\0job", "LWWMap"), False),
         (EntryKey("_mesh", "job\x1fj1", "LWWMap"), True),
