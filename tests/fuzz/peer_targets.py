@@ -294,7 +294,7 @@ TARGETS: Final = (
     ),
     Target(
         "row_block",
-        ("crdtmesh.replication.state.entries.row", "crdtmesh.replication.state.shards.row"),
+        ("crdtmesh.replication.state.entries.pack", "crdtmesh.replication.state.shards.packed_joins"),
         _row_blocks,
         _row_block,
     ),
