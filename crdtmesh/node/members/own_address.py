@@ -125,18 +125,18 @@ class OwnAddress:
         known, version = addresses(), self._target.version
         # Looked up each time, because an address moves to a bridge when its interface joins one.
         self._interface = known.get(self.host, self._interface)
-        following = successor(self.host, self._interface, known)
-        if self.is_proven and following == self.host:
-            return following
-        is_makeshift = _is_makeshift(following or self.host, self._interface or "")
-        if following is not None and knows_peers and not is_makeshift:
-            return following
+        next_host = successor(self.host, self._interface, known)
+        if self.is_proven and next_host == self.host:
+            return next_host
+        is_makeshift = _is_makeshift(next_host or self.host, self._interface or "")
+        if next_host is not None and knows_peers and not is_makeshift:
+            return next_host
         if routed := _from_route(version):
             return routed
         if is_makeshift:  # the network may have no gateway
             better = {host: interface for host, interface in known.items() if not _is_makeshift(host, interface)}
-            return _on_an_interface(version, better) or following
-        return following
+            return _on_an_interface(version, better) or next_host
+        return next_host
 
 
 def _is_link_local(host: str) -> bool:
