@@ -9,6 +9,7 @@ import { FOLDER, kill, Machine, PATIENCE_MS, start, until } from "./lan.js";
 /**
  * Runs in each page. `goOffline` lasts until `goOnline`, and `lose` names what the next queued call loses. With
  * `missOwnNode`, the next socket to that call's node fails, and later ones are silent for as long as Chromium delays.
+ * With `onlyCode`, the sockets of any other link fail.
  */
 function addFaults() {
   const sockets = new Set();
@@ -21,7 +22,8 @@ function addFaults() {
   globalThis.WebSocket = class extends WebSocket {
     constructor(url, protocols) {
       const isOwn = globalThis.missOwnNode && !globalThis.isOffline && url === ownUrl;
-      super(globalThis.isOffline || (isOwn && !ownDials++) ? url.replace(":9080", ":9081") : url, protocols);
+      const isOtherLink = globalThis.onlyCode && !protocols[1].startsWith(globalThis.onlyCode);
+      super(globalThis.isOffline || isOtherLink || (isOwn && !ownDials++) ? url.replace(":9080", ":9081") : url, protocols);
       sockets.add(this);
       const silentUntil = performance.now() + (isOwn ? 3_500 : 0);
       this.addEventListener("message", (event) => performance.now() < silentUntil && event.stopImmediatePropagation());

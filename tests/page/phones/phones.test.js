@@ -56,9 +56,12 @@ test("without faults", { concurrency: true }, async (t) => {
       const [first, second, other] = await Promise.all(["dan", "dan", "eva"].map((holder) => inn.invite(bar, holder)));
       const page = await phone.signIn(first);
       const queueOffline = async (seat, link) => {
-        await page.evaluate((seat) => (goOffline(), mesh.send("order", seat)), seat);
+        await page.evaluate(() => goOffline());
+        await page.until(() => state.state !== "live"); // or the call could leave on the closing socket
+        await page.evaluate((seat) => mesh.send("order", seat), seat);
         await assert.rejects(page.evaluate((link) => mesh.signIn(link), link), /no node has accepted the link/);
-        await page.evaluate(() => goOnline());
+        // If the earlier sign-in connected first, the page would rightly send the queue under it.
+        await page.evaluate((code) => ((globalThis.onlyCode = code), goOnline()), link.split("=")[1]);
       };
 
       await queueOffline("same", second);
