@@ -26,7 +26,7 @@ class MergingNodes:
         self.sources: dict[str, str] = {}
 
     def begin(self, members: Iterable[str], source: str, *, wall_ms: int) -> None:
-        """Lists the members of this node's mesh. The source is never listed anew, so that it can serve the others."""
+        """Lists the members of this node's mesh. It never adds the source, so that it can serve the others."""
         names = sorted({self._kernel.node, *members} - {source})
         self._write([Operation("put", (name, source)) for name in names], wall_ms)
 
