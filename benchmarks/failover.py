@@ -31,7 +31,7 @@ from benchmarks import lan, offline, peers
 from benchmarks.failover_actors import SYSTEM_NAME
 from benchmarks.harness import Options, progress
 from benchmarks.load import run_loop, verify
-from benchmarks.measures import Line, Ratio, Sample, median_of
+from benchmarks.measures import Line, Ratio, Sample, median_of, range_of
 from benchmarks.nodes import start_cluster
 from benchmarks.processes import Children, Machine, Server
 from benchmarks.systems.base import NODES
@@ -187,6 +187,8 @@ def run(_children: Children, options: Options) -> Iterator[Line]:
             ratio=Ratio.of(theirs, ours) if peer else None,
             base_rate=median_of([sample.rate for sample in theirs]),
             subject_rate=median_of([sample.rate for sample in ours]),
+            base_range=range_of(theirs),
+            subject_range=range_of(ours),
             server_cpu=None,
             p50_ms=None,
             p99_ms=None,

@@ -14,7 +14,10 @@ import platform
 import statistics
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, Final
+
+HEADLINE_ROUNDS: Final = 7
+"""The rounds of a figure in the README. Pekko's merge varies sixfold, so a median of three would be chance."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -95,6 +98,7 @@ class Line:
         base_p50_ms: the baseline's median latency.
         base_max_ms, max_ms: both sides' medians over the rounds; see `Sample`.
         base_fixed_rate_p99_ms, fixed_rate_p99_ms: both sides' 99th percentiles of the latency at `harness.FIXED_RATE`.
+        base_range, subject_range: the lowest and the highest rate of the rounds.
         unit: the unit of the rates. None means bytes for a case named `..._bytes`, and otherwise operations per second.
     """
 
@@ -118,6 +122,8 @@ class Line:
     max_ms: float | None = None
     base_fixed_rate_p99_ms: float | None = None
     fixed_rate_p99_ms: float | None = None
+    base_range: tuple[float, float] | None = None
+    subject_range: tuple[float, float] | None = None
     unit: str | None = None
 
     def to_json(self, *, is_compiled: bool) -> str:
@@ -172,6 +178,8 @@ def compare(
         ratio=Ratio.of(base[1], ours),
         base_rate=median_of([sample.rate for sample in base[1]]),
         subject_rate=median_of([sample.rate for sample in ours]),
+        base_range=range_of(base[1]),
+        subject_range=range_of(ours),
         base_cpu_us=median_of([sample.cpu_us for sample in base[1]]),
         subject_cpu_us=median_of([sample.cpu_us for sample in ours]),
         base_p50_ms=median_of([sample.p50_ms for sample in base[1]]),
@@ -189,6 +197,12 @@ def median_of(values: Sequence[float | None]) -> float | None:
     return statistics.median(present) if present else None
 
 
+def range_of(samples: Sequence[Sample]) -> tuple[float, float] | None:
+    """Returns the lowest and the highest rate, or None if there are no samples."""
+    rates = [sample.rate for sample in samples]
+    return (min(rates), max(rates)) if rates else None
+
+
 def percentile(ordered: Sequence[float], share: float) -> float:
     """The value below which `share` (0 to 1) of an ascending, non-empty sequence lies."""
     return ordered[min(len(ordered) - 1, int(len(ordered) * share))]
@@ -197,4 +211,6 @@ def percentile(ordered: Sequence[float], share: float) -> float:
 def _rounded(value: Any) -> Any:
     if isinstance(value, dict):
         return {key: _rounded(item) for key, item in value.items()}
+    if isinstance(value, tuple):
+        return [*map(_rounded, value)]
     return float(f"{value:.4g}") if isinstance(value, float) else value

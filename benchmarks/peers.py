@@ -90,6 +90,7 @@ ETCD: Final = (
 )
 # JetStream has counters since 2.12.
 NATS: Final = (Peer("nats-server", _PROGRAMS, "-v", (2, 12)), Peer("nats-py", _EXTRA))
+POSTGRESQL: Final = (Peer("pg_config", "install PostgreSQL", "--version"), Peer("psycopg", "run make setup"))
 DRAMATIQ: Final = (*REDIS, Peer("dramatiq", _EXTRA))
 RAY: Final = (Peer("ray", _OWN_PYTHON, oldest=(2, 61), python=PYTHON_314),)
 RESTATE: Final = (

@@ -77,7 +77,8 @@ def _plan(given: argparse.Namespace, path: Path) -> Plan:
         stored = [] if given.again or code.endswith(results.MODIFIED) else rounds.load(path)
         for row in ROWS:
             series = Series(name, row, code, machine)
-            if row in given.rows and (numbers := rounds.missing(stored, series, 1 if given.quick else given.rounds)):
+            count = 1 if given.quick else given.rounds or ROWS[row].rounds
+            if row in given.rows and (numbers := rounds.missing(stored, series, count)):
                 plan.setdefault(setting, {})[series] = numbers
     return plan
 
@@ -106,7 +107,7 @@ def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog=f"python -m {__package__}", description=__doc__)
     parser.add_argument("--systems", nargs="+", choices=_SETTINGS, default=[], help="only these, in the given order")
     parser.add_argument("--rows", nargs="+", choices=list(ROWS), default=list(ROWS), help="only these rows")
-    parser.add_argument("--rounds", type=int, default=3, help="counted rounds of each row (default: 3)")
+    parser.add_argument("--rounds", type=int, help="counted rounds of each row (default: 3, and 7 for the README)")
     parser.add_argument("--earlier", type=Path, metavar="FOLDER", help="also measure the release in this checkout")
     parser.add_argument("--again", action="store_true", help="repeat the rounds that are stored")
     parser.add_argument("--budget", type=float, help="stop after this many seconds")

@@ -17,7 +17,7 @@ from benchmarks.beside_pekko.cluster import POLL_S, Cluster, has_members
 from benchmarks.beside_pekko.node import DURABLE, Call, Load, Sighting
 from benchmarks.harness import progress
 from benchmarks.load import ACTORS, verify
-from benchmarks.measures import percentile
+from benchmarks.measures import HEADLINE_ROUNDS, percentile
 
 Figures: TypeAlias = dict[str, float]
 
@@ -58,11 +58,13 @@ class Row(NamedTuple):
     """One kind of work.
 
     Attributes:
+        rounds: the counted rounds.
         warm_up_rounds: the uncounted rounds in which a JVM compiles the code of this work.
         is_durable: False if crdtmesh needs a cluster that does not sync.
     """
 
     measure: Callable[[Cluster, Sizes], Awaitable[Figures]]
+    rounds: int = 3
     warm_up_rounds: int = 0
     is_durable: bool = True
 
@@ -217,11 +219,11 @@ async def _start_last_node(cluster: Cluster) -> Figures:
 ROWS: Final = {
     "volatile_64": Row(partial(_increments, prefix=_VOLATILE, in_flight=64), is_durable=False),
     "volatile_1": Row(partial(_increments, prefix=_VOLATILE, in_flight=1), is_durable=False),
-    "durable_64": Row(partial(_increments, prefix=DURABLE, in_flight=64)),
+    "durable_64": Row(partial(_increments, prefix=DURABLE, in_flight=64), HEADLINE_ROUNDS),
     "durable_1": Row(partial(_increments, prefix=DURABLE, in_flight=1)),
     "visible": Row(_visible, warm_up_rounds=1),
     "set_addition": Row(_set_addition, warm_up_rounds=2),
-    "merge_few": Row(lambda cluster, sizes: _merge(cluster, sizes, sizes.few_keys), warm_up_rounds=3),
+    "merge_few": Row(lambda cluster, sizes: _merge(cluster, sizes, sizes.few_keys), HEADLINE_ROUNDS, warm_up_rounds=3),
     "idle": Row(_idle),
     "merge_many": Row(lambda cluster, sizes: _merge(cluster, sizes, sizes.many_keys)),
     "restart": Row(_restart),

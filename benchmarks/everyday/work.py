@@ -45,6 +45,11 @@ def _line(number: int, prefix: str = "") -> BillLine:
     return BillLine(f"{prefix}{number:07}", number % DAYS, f"dish {number % 61}", price)
 
 
+def all_lines() -> list[BillLine]:
+    """Returns the rows of the filled table."""
+    return [*map(_line, range(ROWS))]
+
+
 async def _calls(mesh: Client, job: Job, *, parent: str, has_id: bool) -> Sample:
     add = partial(mesh.invoke, SYSTEM_NAME, job.case, "add", parent=parent)
     expected = await add(0)
@@ -132,7 +137,7 @@ async def _edits(mesh: Client, job: Job) -> Sample:
 
 
 async def _reads(mesh: Client, job: Job) -> Sample:
-    lines, rows = await _filled_table(mesh), [*map(_line, range(ROWS))]
+    lines, rows = await _filled_table(mesh), all_lines()
 
     async def call(number: int) -> None:
         row = rows[number * _STRIDE % ROWS]
@@ -143,14 +148,18 @@ async def _reads(mesh: Client, job: Job) -> Sample:
 
 async def _queries(mesh: Client, job: Job) -> Sample:
     lines = await _filled_table(mesh)
-    days = [[*map(_line, range(day, ROWS, DAYS))] for day in range(DAYS)]
-    dearest = [sorted(rows, key=lambda line: -line.price)[:RESULT_ROWS] for rows in days]
+    return await drive_queries(lambda day: lines.select(("day", "=", day), order="-price", limit=RESULT_ROWS), job)
+
+
+async def drive_queries(dearest_of: Callable[[int], Awaitable[list[BillLine]]], job: Job) -> Sample:
+    """Measures and checks a query that returns the dearest lines of a day."""
+    rows = all_lines()
+    dearest = [sorted(rows[day::DAYS], key=lambda line: -line.price)[:RESULT_ROWS] for day in range(DAYS)]
 
     async def call(number: int) -> None:
-        found = await lines.select(("day", "=", number % DAYS), order="-price", limit=RESULT_ROWS)
-        verify(dearest[number % DAYS], found)
+        verify(dearest[number % DAYS], await dearest_of(number % DAYS))
 
-    await call(0)  # builds the index
+    await call(0)  # builds crdtmesh's index
     return await drive(call, job)
 
 
@@ -161,7 +170,7 @@ def _table(mesh: Client) -> Table[Awaited, BillLine]:
 async def _filled_table(mesh: Client) -> Table[Awaited, BillLine]:
     lines = _table(mesh)
     if not await lines.count():
-        await lines.insert_many(map(_line, range(ROWS)))
+        await lines.insert_many(all_lines())
     return lines
 
 

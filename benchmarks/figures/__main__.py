@@ -87,7 +87,7 @@ class Due(NamedTuple):
 
 
 def _due(given: argparse.Namespace, path: Path, commit: str, machine: str) -> tuple[list[Due], list[str]]:
-    """Returns the runs to do, and the reasons why other steps cannot run. Plain cores come last."""
+    """Returns the runs to do, and the reasons why other steps cannot run. Compiled cores come last."""
     current = [run for run in results.load(path) if (run.commit, run.machine) == (commit, machine)]
     done = {(run.step, run.cores) for run in current}
     if given.steps or given.again or commit.endswith(results.MODIFIED):
@@ -104,7 +104,7 @@ def _due(given: argparse.Namespace, path: Path, commit: str, machine: str) -> tu
             except Missing as missing:
                 problems.append(f"{step.name}: {missing}")
                 progress(f"skipping {problems[-1]}")
-    return sorted(due, key=lambda each: each.cores != COMPILED), problems
+    return sorted(due, key=lambda each: each.cores == COMPILED), problems
 
 
 def _measure(given: argparse.Namespace, path: Path) -> list[str]:

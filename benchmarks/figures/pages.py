@@ -7,11 +7,11 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from benchmarks import actor_calls, shared_state
+from benchmarks import actor_calls, everyday, shared_state
 from benchmarks.beside_pekko.rounds import Round
 from benchmarks.beside_pekko.settings import OURS
 from benchmarks.figures import pekko_table
@@ -23,6 +23,7 @@ from benchmarks.harness import FIXED_RATE
 
 PAGES: Final = (Path("docs/measurements.md"), Path("README.md"))
 ABSENT: Final = "not measured"
+_COMPILED_NOTE: Final = "This table has compiled cores."
 
 _BLOCK: Final = re.compile(r"^(<!-- figures: (\w+) -->\n).*?^(?=<!-- end -->$)", re.MULTILINE | re.DOTALL)
 
@@ -46,11 +47,10 @@ PAUSE: Final = Measure("Pause, s", "base_rate", "subject_rate", " s")
 
 
 class Table(NamedTuple):
-    """The columns of a table, the title of each of its cases, and the cores of the rows that do not name theirs."""
+    """The columns of a table, and the title of each of its cases."""
 
     measures: tuple[Measure, ...]
     titles: dict[str, str]
-    cores: str = COMPILED
 
 
 TABLES: Final = {
@@ -96,8 +96,8 @@ TABLES: Final = {
             "row_edits": "Edits of one field",
             "queries": "Queries for the top 20 of 200 matches in 20,000 rows, one in flight",
         },
-        PLAIN,
     ),
+    "queries": Table((RATE, CPU, LATENCY), {everyday.SQL_QUERIES: "The same query"}),
     "failover": Table(
         (PAUSE,),
         {
@@ -109,13 +109,16 @@ TABLES: Final = {
         },
     ),
 }
-# The README's rows of the comparison with Pekko. A row for jobs follows them.
+# The README's rows: first those of the comparison with Pekko, and then cases of the steps.
 _PEKKO_SUMMARY: Final = (
     ("Merging 10,000 counters after a partition", pekko_table.MERGE, " s"),
     ("Durable increments, 64 in flight", pekko_table.DURABLE_RATE, "/s"),
 )
-# The comparison with Pekko publishes the figures of these operations, so their other cells have only a ratio.
-_RATIO_ONLY: Final = ("increments", "single_increment")
+_SUMMARY: Final = (
+    ("Failover of single-writer actors after a partition", "writer_partition", PAUSE),
+    ("Queries for 20 of 20,000 rows, one in flight", everyday.SQL_QUERIES, RATE),
+    ("Jobs on one node, 64 in flight", "dramatiq_jobs", RATE),
+)
 
 _LEVEL_FACTOR_MAX: Final = 1.1
 """Figures that differ by at most this factor are called level, because runs of the same code differ by more."""
@@ -145,17 +148,23 @@ def write(root: Path, runs: Sequence[Run], rounds: Sequence[Round]) -> list[Path
 
 def rendered(text: str, runs: Sequence[Run], rounds: Sequence[Round] = ()) -> str:
     """Returns the text of a page with its blocks filled in. `rounds` are those of the comparison with Pekko."""
-    summary = [*_pekko_summary(rounds), _jobs_summary(runs)]
+    summary = [*_pekko_summary(rounds), *(_headline(runs, *row) for row in _SUMMARY)]
     blocks = {
         "setup": _setup(runs),
         **{name: _comparisons(runs, table) for name, table in TABLES.items()},
-        "scale": _table(("Measurement", "Result"), _singles(runs)),
-        "large_states": _table(
-            ("State", "Calls per second, 64 in flight", "Median latency, ms, one in flight"), _large_states(runs)
+        "scale": _of_one_kind(runs, ("scale", "memory"), ("Measurement", "Result"), _singles),
+        "large_states": _of_one_kind(
+            runs,
+            ("large_states",),
+            ("State", "Calls per second, 64 in flight", "Median latency, ms, one in flight"),
+            _large_states,
         ),
-        "summary": _table(("Measurement", "crdtmesh", "Best peer", "crdtmesh is"), summary),
+        "summary": _table(("Measurement", "crdtmesh", "Peer", "crdtmesh is"), summary),
         "pekko": f"{_table(pekko_table.heads(rounds), pekko_table.lines(rounds))}\n\n{pekko_table.notes(rounds)}",
-        **{name: _table(table.heads(), table.lines(runs)) for name, table in READING_TABLES.items()},
+        **{
+            name: _of_one_kind(runs, table.steps(), table.heads(), table.lines)
+            for name, table in READING_TABLES.items()
+        },
     }
     return _BLOCK.sub(lambda found: f"{found[1]}\n{blocks[found[2]]}\n\n", text)
 
@@ -170,14 +179,31 @@ def _setup(runs: Sequence[Run]) -> str:
     for run in runs:
         if (run.commit, run.machine) != (commit, machine):
             origin = run.commit if run.machine == machine else f"{run.commit} on {run.machine}"
-            others.setdefault(origin, []).append(f"`{run.step}`{' with plain cores' if run.cores == PLAIN else ''}")
+            others.setdefault(origin, []).append(f"`{run.step}`")
     for origin, steps in others.items():
         text += f" Measured at commit {origin} instead: {', '.join(dict.fromkeys(steps))}."
     return text
 
 
-def _lines(runs: Sequence[Run], case: str, cores: str = COMPILED) -> list[Fields]:
-    return [line for run in runs if run.cores == cores for line in run.lines if line["case"] == case]
+def _lines(runs: Iterable[Run], case: str) -> list[Fields]:
+    return [line for run in runs for line in run.lines if line["case"] == case]
+
+
+def _with_cores(runs: Iterable[Run], cores: str) -> list[Run]:
+    return [run for run in runs if run.cores == cores]
+
+
+def _of_one_kind(
+    runs: Sequence[Run],
+    steps: Collection[str],
+    heads: Sequence[str],
+    rows: Callable[[Sequence[Run]], Iterable[Sequence[str]]],
+) -> str:
+    """Renders a table whose rows cannot name their cores. If its steps ran only with compiled ones, it says so."""
+    own = [run for run in runs if run.step in steps]
+    if own and not _with_cores(own, PLAIN):
+        return f"{_table(heads, rows(own))}\n\n{_COMPILED_NOTE}"
+    return _table(heads, rows(_with_cores(own, PLAIN)))
 
 
 def _peer(line: Fields) -> str:
@@ -198,23 +224,24 @@ def _ratio(line: Fields, measure: Measure) -> str:
 def _cell(line: Fields, measure: Measure) -> str:
     """Formats both figures and their ratio. The cell is empty if the measure does not apply to the peer."""
     ours, theirs = line.get(measure.subject_field), line.get(measure.base_field)
-    if ours and theirs and line["case"] in _RATIO_ONLY:
-        return _ratio(line, measure)
     if ours and theirs:
         return f"{number(ours)} vs {number(theirs)} ({_ratio(line, measure)})"
     return number(ours) if ours and line["base"] is None else ""
 
 
 def _comparisons(runs: Sequence[Run], table: Table) -> str:
+    """Renders a table of comparisons. Compiled cores are named in their rows, or once if the table has no others."""
+    has_plain = any(_lines(_with_cores(runs, PLAIN), case) for case in table.titles)
     rows = []
     for case, title in table.titles.items():
-        if not _lines(runs, case, table.cores):
+        if not _lines(runs, case):
             rows.append([title, "", *[ABSENT] * len(table.measures)])
-        for cores in dict.fromkeys((table.cores, PLAIN)):
-            label = title if cores == table.cores else f"{title}, plain cores"
-            for position, line in enumerate(_lines(runs, case, cores)):
+        for cores in (PLAIN, COMPILED):
+            label = f"{title}, compiled cores" if cores == COMPILED and has_plain else title
+            for position, line in enumerate(_lines(_with_cores(runs, cores), case)):
                 rows.append(["" if position else label, _peer(line), *(_cell(line, each) for each in table.measures)])
-    return _table(("Work", "Peer", *(each.title for each in table.measures)), rows)
+    text = _table(("Work", "Peer", *(each.title for each in table.measures)), rows)
+    return text if has_plain or not any(_lines(runs, case) for case in table.titles) else f"{text}\n\n{_COMPILED_NOTE}"
 
 
 def _singles(runs: Sequence[Run]) -> Iterator[Sequence[str]]:
@@ -241,16 +268,21 @@ def _pekko_summary(rounds: Sequence[Round]) -> Iterator[Sequence[str]]:
         ours, theirs = pekko_table.median(rounds, figure, OURS), pekko_table.best_of_pekko(rounds, figure)
         if ours and theirs:
             verdict = _verdict(pekko_table.advantage(figure, ours, theirs))
-            yield title, number(ours.value) + unit, f"Pekko: {number(theirs.value)}{unit}", verdict
+            cells = [_with_range(each.value, each.range, unit) for each in (ours, theirs)]
+            yield title, cells[0], f"Pekko: {cells[1]}", verdict
 
 
-def _jobs_summary(runs: Sequence[Run]) -> Sequence[str]:
-    """Returns the README's row of jobs, with plain cores."""
-    title = "Jobs on one node, 64 in flight"
-    for line in _lines(runs, "dramatiq_jobs", PLAIN):
-        ours, theirs = (number(line[field]) + RATE.unit for field in (RATE.subject_field, RATE.base_field))
-        return title, ours, f"{_peer(line)}: {theirs}", _verdict(_advantage(line, RATE))
+def _headline(runs: Sequence[Run], title: str, case: str, measure: Measure) -> Sequence[str]:
+    """Returns the README's row of a case, with plain cores."""
+    for line in _lines(_with_cores(runs, PLAIN), case):
+        ours = _with_range(line["subject_rate"], line["subject_range"], measure.unit)
+        theirs = _with_range(line["base_rate"], line["base_range"], measure.unit)
+        return title, ours, f"{_peer(line)}: {theirs}", _verdict(_advantage(line, measure))
     return title, ABSENT, "", ""
+
+
+def _with_range(median: float, extremes: Sequence[float], unit: str) -> str:
+    return f"{number(median)}{unit} ({' to '.join(map(number, extremes))})"
 
 
 def _verdict(advantage: float) -> str:

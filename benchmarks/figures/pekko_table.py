@@ -48,18 +48,21 @@ FIGURES: Final = (
 
 
 class Median(NamedTuple):
-    """The median of a figure for one setting, and its number of rounds."""
+    """The median of a figure for one setting, its number of rounds, and their lowest and highest figure."""
 
     value: float
     setting: str
     rounds: int
+    range: tuple[float, float]
 
 
 def median(rounds: Sequence[Round], figure: Figure, setting: str) -> Median | None:
     """Returns None if the setting has no round of the figure, or if a round reached the time limit."""
     found = _rounds_of(rounds, figure.row, setting)
     values = [each.figures[figure.field] for each in found if each.figures is not None]
-    return Median(statistics.median(values), setting, len(values)) if found and len(values) == len(found) else None
+    if not found or len(values) < len(found):
+        return None
+    return Median(statistics.median(values), setting, len(values), (min(values), max(values)))
 
 
 def best_of_pekko(rounds: Sequence[Round], figure: Figure) -> Median | None:
@@ -96,11 +99,11 @@ def notes(rounds: Sequence[Round]) -> str:
     machines = " and on ".join(sorted({each.series.machine for each in rounds}))
     names = {"crdtmesh at commit": _codes(rounds, OURS), "Pekko": _codes(rounds, *_PEKKO)}
     text = f"Measured with {' and '.join(f'{name} {code}' for name, code in names.items() if code)} on {machines}."
-    rows = dict.fromkeys(figure.row for figure in FIGURES)
+    rows = {figure.row: f'"{figure.title.removesuffix(", s")}"' for figure in reversed(FIGURES)}  # by their first line
     for setting, adjective in _PEKKO.items():
-        if too_slow := [f"`{row}`" for row in rows if _reached_limit(rounds, row, setting)]:
+        if too_slow := [title for row, title in rows.items() if _reached_limit(rounds, row, setting)]:
             text += f" With its {adjective} settings, Pekko reached the limit of five minutes in {', '.join(too_slow)}."
-        if absent := [f"`{row}`" for row in rows if not _rounds_of(rounds, row, setting)]:
+        if absent := [title for row, title in rows.items() if not _rounds_of(rounds, row, setting)]:
             text += f" Pekko's {adjective} settings were not measured for {', '.join(absent)}."
     return text
 

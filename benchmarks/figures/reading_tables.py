@@ -27,6 +27,10 @@ class ReadingTable(NamedTuple):
         """Returns the titles of the columns."""
         return "", *self.columns
 
+    def steps(self) -> set[str]:
+        """Returns the names of the steps that have its readings."""
+        return {column.step for column in self.columns.values()}
+
     def lines(self, runs: Sequence[Run]) -> Iterator[Sequence[str]]:
         """Yields the cells of each row. A cell is empty if its column has no such reading."""
         columns = [_readings(runs, column) for column in self.columns.values()]

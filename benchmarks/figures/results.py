@@ -52,8 +52,9 @@ def load(path: Path) -> list[Run]:
 
 
 def store(path: Path, run: Run) -> None:
-    """Adds a run to the file atomically, in place of an earlier run of the same step and cores."""
-    runs = {(each.step, each.cores): each for each in (*load(path), run)}
+    """Adds a run to the file atomically, in place of the step's runs with the same cores or of another commit."""
+    kept = [each for each in load(path) if each.step != run.step or each.commit == run.commit]
+    runs = {(each.step, each.cores): each for each in (*kept, run)}
     draft = path.with_suffix(".draft")
     draft.write_text("".join(f"{json.dumps(asdict(each))}\n" for each in runs.values()))
     draft.replace(path)

@@ -49,7 +49,7 @@ class Server:
         self.has_tls = True
         # A starting MariaDB deletes the temporary tables that it finds, also those of another server.
         self._options = {"cwd": self.folder, "env": {**os.environ, "TMPDIR": str(self.folder)}, **AS_USER}
-        self._process = None
+        self.process = None
 
     def __enter__(self):
         try:
@@ -79,9 +79,9 @@ class Server:
     def start(self):
         log = self.folder / "server.log"
         with log.open("ab") as output:
-            self._process = subprocess.Popen(self._command(), stdout=output, stderr=output, **self._options)
+            self.process = subprocess.Popen(self._command(), stdout=output, stderr=output, **self._options)
         deadline = time.monotonic() + 60
-        while self._process.poll() is None and time.monotonic() < deadline:
+        while self.process.poll() is None and time.monotonic() < deadline:
             with contextlib.suppress(StoreUnreachable):
                 self.sql("SELECT 1")
                 return
@@ -90,7 +90,7 @@ class Server:
 
     def signal(self, number):
         """Sends a signal to all processes of the server, and returns them."""
-        parent = psutil.Process(self._process.pid)
+        parent = psutil.Process(self.process.pid)
         parent.suspend()  # so that it starts no further child
         processes = [*parent.children(), parent]
         for process in processes:
@@ -99,14 +99,14 @@ class Server:
         return processes
 
     def stop(self):
-        self._process.terminate()
-        self._process.wait()
+        self.process.terminate()
+        self.process.wait()
 
     def kill(self):
         """Kills all processes of the server to simulate a crash."""
-        if self._process is not None and self._process.poll() is None:
+        if self.process is not None and self.process.poll() is None:
             children = self.signal(signal.SIGKILL)[:-1]
-            self._process.wait()
+            self.process.wait()
             while any(map(_is_running, children)):
                 time.sleep(0.01)
 

@@ -14,5 +14,5 @@ JOBS = compare(
     subject=("crdtmesh", [Sample(rate=12345, cpu_us=800)]),
 )
 JOBS = dataclasses.replace(JOBS, base_fixed_rate_p99_ms=30, fixed_rate_p99_ms=7.5)
-LINES = [json.loads(JOBS.to_json(is_compiled=True))]
-RUN = results.Run("dramatiq", "compiled", "abc", "a machine", {"dramatiq": "2.0"}, 1.0, LINES)
+LINES = [json.loads(JOBS.to_json(is_compiled=False))]
+RUN = results.Run("dramatiq", "plain", "abc", "a machine", {"dramatiq": "2.0"}, 1.0, LINES)

@@ -117,14 +117,14 @@ def test_round_that_reached_the_limit_is_published_instead_of_a_median():
     table = block("pekko", series_of(OURS, "join", 2, 2, 2), series_of(PEKKO_DEFAULT, "join", 250, None))
 
     assert "counters, s | 2 | over five minutes |  |" in table
-    assert "default settings, Pekko reached the limit of five minutes in `join`." in table
+    assert 'Pekko reached the limit of five minutes in "A join with 100,000 counters".' in table
 
 
 def test_readme_shows_the_merge_once_both_systems_have_a_result():
-    ours, theirs = series_of(OURS, "merge_few", 1.5), series_of(PEKKO_TUNED, "merge_few", 3)
+    ours, theirs = series_of(OURS, "merge_few", 1.5, 1, 4), series_of(PEKKO_TUNED, "merge_few", 8, 3, 2)
 
     assert "Pekko" not in block("summary", ours)
-    assert "| 1.5 s | Pekko: 3 s | ahead by a factor of 2.0 |" in block("summary", ours, theirs)
+    assert "| 1.5 s (1 to 4) | Pekko: 3 s (2 to 8) | ahead by a factor of 2.0 |" in block("summary", ours, theirs)
 
 
 def test_every_row_is_published():

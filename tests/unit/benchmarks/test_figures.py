@@ -25,14 +25,36 @@ def test_ratio_follows_from_the_printed_figures_and_is_above_one_if_ahead():
     assert "| Durable messages |  | not measured |" in table
 
 
-def test_plain_cores_are_shown_beside_the_peer_of_their_own_run():
-    plain = dataclasses.replace(RUN, cores="plain", lines=[RUN.lines[0] | {"base_rate": 1000, "subject_rate": 500}])
-
-    assert "| Jobs, plain cores | Dramatiq | 500 vs 1,000 (×0.50) |" in block("queues", [RUN, plain])
+def run_of(case, *lines, **changes):
+    return dataclasses.replace(RUN, **changes, lines=[RUN.lines[0] | {"case": case} | line for line in lines])
 
 
-def run_of(case, *lines, cores="compiled"):
-    return dataclasses.replace(RUN, cores=cores, lines=[RUN.lines[0] | {"case": case} | line for line in lines])
+def test_compiled_cores_are_shown_beside_the_peer_of_their_own_run():
+    compiled = run_of("dramatiq_jobs", {"base_rate": 1000, "subject_rate": 500}, cores="compiled")
+
+    assert "| Jobs, compiled cores | Dramatiq | 500 vs 1,000 (×0.50) |" in block("queues", [RUN, compiled])
+
+
+@pytest.mark.parametrize(
+    ("name", "step", "case"), [("queues", "jobs", "dramatiq_jobs"), ("sizing", "volume", "orders")]
+)
+def test_table_without_plain_cores_says_so(name, step, case):
+    compiled, plain = (run_of(case, {"subject": "memory"}, step=step, cores=cores) for cores in ("compiled", "plain"))
+
+    assert "12,300" in block(name, [compiled])
+    assert "This table has compiled cores." in block(name, [compiled])
+    assert "This table" not in block(name, [compiled, plain])
+
+
+def test_new_run_replaces_the_runs_of_its_step_from_another_commit(tmp_path):
+    compiled, other_step = dataclasses.replace(RUN, cores="compiled"), dataclasses.replace(RUN, step="ttl")
+    newer = [dataclasses.replace(run, commit="def") for run in (RUN, compiled)]
+    for run in (compiled, other_step, newer[0]):
+        results.store(tmp_path / "runs", run)
+    assert [other_step, newer[0]] == results.load(tmp_path / "runs")
+
+    results.store(tmp_path / "runs", newer[1])
+    assert [other_step, *newer] == results.load(tmp_path / "runs")
 
 
 @pytest.mark.parametrize(
@@ -40,16 +62,16 @@ def run_of(case, *lines, cores="compiled"):
 )
 def test_summary_shows_the_run_with_plain_cores_and_says_who_is_ahead(rate, verdict):
     runs = [
-        run_of("dramatiq_jobs", {"subject_rate": 2200}),
-        run_of("dramatiq_jobs", {"base_rate": rate}, cores="plain"),
+        run_of("dramatiq_jobs", {"subject_rate": 2200}, cores="compiled"),
+        run_of("dramatiq_jobs", {"base_rate": rate, "base_range": [10, 30000], "subject_range": [900, 13000]}),
     ]
 
-    assert f"| 12,300/s | Dramatiq: {rate:,}/s | {verdict} |" in block("summary", runs)
+    assert f"| 12,300/s (900 to 13,000) | Dramatiq: {rate:,}/s (10 to 30,000) | {verdict} |" in block("summary", runs)
     assert "64 in flight | not measured |" in block("summary", runs[:1])
 
 
-def test_operation_that_is_published_beside_pekko_shows_only_its_ratios():
-    assert "| Increments | Dramatiq | ×6.15 | ×0.50 | ×4.00 |" in block("throughput", [run_of("increments", {})])
+def test_operation_that_is_published_beside_pekko_shows_its_figures_too():
+    assert "| Increments | Dramatiq | 12,300 vs 2,000 (×6.15) |" in block("throughput", [run_of("increments", {})])
 
 
 def test_sizing_table_shows_a_million_orders_beside_redis():
@@ -70,13 +92,13 @@ def test_stream_table_shows_each_system_in_its_own_column():
 
 
 def test_large_state_is_shown_as_a_multiple_of_the_small_one():
-    run = run_of("set", {"subject_rate": 1000}, {"concurrency": 1, "p50_ms": 3, "base_p50_ms": 2})
+    run = run_of("set", {"subject_rate": 1000}, {"concurrency": 1, "p50_ms": 3, "base_p50_ms": 2}, step="large_states")
 
     assert "| `ORSet` | 1,000 vs 2,000 (×0.50) | 3 vs 2 (×1.50) |" in block("large_states", [run])
 
 
 def test_run_of_another_commit_is_named():
-    runs = [RUN, dataclasses.replace(RUN, cores="plain"), dataclasses.replace(RUN, step="ttl", commit="def")]
+    runs = [RUN, dataclasses.replace(RUN, cores="compiled"), dataclasses.replace(RUN, step="ttl", commit="def")]
 
     assert "at commit abc on a machine" in block("setup", runs)
     assert "Measured at commit def instead: `ttl`." in block("setup", runs)
@@ -84,7 +106,7 @@ def test_run_of_another_commit_is_named():
 
 @pytest.mark.parametrize("page", pages.PAGES, ids=str)
 def test_rendering_replaces_only_the_blocks(page):
-    runs = [RUN, dataclasses.replace(RUN, cores="plain")]
+    runs = [RUN, dataclasses.replace(RUN, cores="compiled")]
     text = (ROOT / page).read_text()
     once = pages.rendered(text, runs)
 
