@@ -20,7 +20,8 @@ Values = st.SearchStrategy[Any] | Sequence[Any]
 
 # Each history has this many places, some of them empty. Lists of varying length would mostly be too short to fail.
 STEPS_MAX: Final = 16
-_CALLS_PER_EXCHANGE: Final = 4
+# A lost update needs an exchange between two calls. With four calls for each, one search in seven missed a simple one.
+_CALLS_PER_EXCHANGE: Final = 2
 
 # In seconds. An hour is beyond the drift guard, so the stamps of such a clock do not move the other clocks.
 _SKEWS_S: Final = (0, 20, -20, 3_600, -3_600)
