@@ -4,7 +4,8 @@ A writer lists its nested fields in `known`, as the paths of `common.field_paths
 the values of a map add `*`. A path that ends with an empty step names a field that a current object may lack.
 
 An object that lacks any other field of the write has an earlier form, which the writer's upcaster has converted. Its
-other fields are stale, so it is replaced whole.
+other fields are stale, so it is replaced whole. So is an object that the writer reads as the map of a union. For that
+map, a last step such as `*text` names each kind of value that it takes.
 """
 
 from collections.abc import Iterable, Mapping
@@ -18,7 +19,20 @@ STEP: Final = "\x1f"
 ANY_KEY: Final = "*"
 """Stands for each key of a map, and for the further fields of a class that takes any."""
 
+VALUE_KINDS: Final[Mapping[type, str]] = {
+    str: "*text",
+    bytes: "*bytes",
+    int: "*integer",
+    float: "*float",
+    bool: "*boolean",
+    type(None): "*null",
+    tuple: "*list",
+    dict: "*object",
+}
+"""For each type of stored value, the step which says that a union has a map with such values."""
+
 _OPTIONAL: Final = ""
+_NO_FIELDS: Final = frozenset([_OPTIONAL, *VALUE_KINDS.values()])
 
 # How many different sets of fields are compared with each stored item of a list. Each member of a union has its own.
 _FORMS_MAX: Final = 32
@@ -131,9 +145,9 @@ def _below(tree: _Tree, name: str) -> _Tree | None:
 
 def _is_current(old: Mapping[str, Any], written: Iterable[str], tree: _Tree) -> bool:
     """Whether a stored object is a record of the class that has the `written` fields, and not an earlier form of it."""
-    if ANY_KEY in tree:
+    if ANY_KEY in tree or (old and all(VALUE_KINDS.get(type(value)) in tree for value in old.values())):
         return False
-    names = [name for name in written if name != _OPTIONAL]
+    names = [name for name in written if name not in _NO_FIELDS]
     declared = [name for name in names if name in tree]
     may_be_empty = not names and any(_OPTIONAL in below for below in tree.values())
     if not (declared or may_be_empty):  # a union has another kind of object here

@@ -3,6 +3,7 @@
 import dataclasses
 import datetime as dt
 import decimal
+import enum
 import functools
 import json
 import typing
@@ -12,6 +13,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 from crdtmesh.common.field_paths import declared_paths
+from crdtmesh.crdts.maps.row_fields import VALUE_KINDS
 from crdtmesh.sdk.values.conversions import TEXT_FORMATS, json_value
 from crdtmesh.sdk.values.type_hints import (
     bound_field_types,
@@ -28,9 +30,12 @@ from crdtmesh.wire.model_notes import is_model
 
 _NONE: Final = dataclasses.MISSING
 
+_MAPS: Final = (dict, frozendict, Mapping)
 _SEQUENCES: Final = (list, set, frozenset, tuple, deque, Sequence)
 _CONSTANT_FACTORIES: Final = (list, dict, frozendict, set, frozenset, tuple, str, int, float, bool, decimal.Decimal)
 _GENERATED_TYPES: Final = (str, int, float, uuid.UUID, dt.datetime, dt.date, dt.time)
+
+_RIVAL_DEPTH_MAX: Final = 4  # ends the containers of a recursive alias
 
 # Pydantic's types for times, which only constrain the standard ones.
 _TIME_TYPE_NAMES: Final = ("AwareDatetime", "NaiveDatetime", "PastDatetime", "FutureDatetime")
@@ -58,7 +63,7 @@ def state_schema(annotation: Any, *, requires_only_generated: bool = False) -> d
 @functools.lru_cache(maxsize=256)
 def written_paths(annotation: Any) -> frozenset[str]:
     """Returns the paths of a record's fields, as `crdts.maps.row_fields` reads them."""
-    writer = _SchemaWriter(requires_only_generated=False)
+    writer = _PathWriter(requires_only_generated=False)
     schema = writer.of(annotation, None) | {"$defs": writer.definitions}
     for number, (record, _) in enumerate(writer._records):
         kind, properties = class_of(record), writer.definitions[str(number)].get("properties", {})
@@ -106,7 +111,7 @@ class _SchemaWriter:
         kind, arguments, outer = class_of(annotation), typing.get_args(annotation), (*outer, annotation)
         if has_fields(kind):
             return self._reference(annotation, _writes_aliases(kind, by_alias))
-        if kind in (dict, frozendict, Mapping) and arguments:
+        if kind in _MAPS and arguments:
             return {"additionalProperties": self.of(arguments[-1], by_alias, outer)}
         if kind in _SEQUENCES and arguments and arguments[1:] in ((), (...,)):
             return {"items": self.of(arguments[0], by_alias, outer)}
@@ -142,6 +147,48 @@ class _SchemaWriter:
             if field.is_written and not computes_fields(kind) and (default := _fixed(field, by_alias)) is not _NONE:
                 properties[field.key]["default"] = default
         return schema | {"required": [field.key for field in fields if field.is_written]}
+
+
+class _PathWriter(_SchemaWriter):
+    """Also says which values the map in a union takes, because an object that fits it is read whole."""
+
+    def of(self, annotation: Any, by_alias: bool | None, outer: tuple[Any, ...] = ()) -> dict[str, Any]:
+        schema, members = super().of(annotation, by_alias, outer), members_of([annotation])
+        return {"anyOf": [schema, _rival_maps(members)]} if "anyOf" in schema else schema
+
+
+def _rival_maps(members: list[Any], depth: int = 0) -> dict[str, Any]:
+    """Returns a schema whose fields are the `VALUE_KINDS` of the maps that can have the place of a record."""
+    schema: dict[str, Any] = {}
+    if any(has_fields(class_of(each)) for each in members):
+        items = members_of(_items_of(members, _MAPS))
+        schema["properties"] = {VALUE_KINDS[kind]: {} for item in items for kind in _stored_as(item)}
+    for keyword, containers in (("items", _SEQUENCES), ("additionalProperties", _MAPS)):
+        if len(items := _items_of(members, containers)) > 1 and depth < _RIVAL_DEPTH_MAX:
+            schema[keyword] = _rival_maps(members_of(items), depth + 1)
+    return schema
+
+
+def _items_of(members: list[Any], containers: tuple[type, ...]) -> list[Any]:
+    """Returns the type of the items of each member that can be such a container."""
+    found = [typing.get_args(each) for each in members if each is Any or class_of(each) in containers]
+    return [arguments[-1 if containers is _MAPS else 0] if arguments else Any for arguments in found]
+
+
+def _stored_as(annotation: Any) -> list[type]:
+    """Returns the types of the stored values that can be read as an annotation, which is no union."""
+    kind = class_of(annotation)
+    if typing.get_origin(annotation) is typing.Literal or (isinstance(kind, type) and issubclass(kind, enum.Enum)):
+        return [
+            type(each) for each in map(json_value, typing.get_args(annotation) or kind) if type(each) in VALUE_KINDS
+        ]
+    if annotation is Any:
+        return [*VALUE_KINDS]
+    if kind in _SEQUENCES:
+        return [tuple]
+    if kind in _MAPS or has_fields(kind):
+        return [dict]
+    return [int, float] if kind is float else [kind if kind in VALUE_KINDS else str]
 
 
 def _writes_aliases(kind: Any, by_alias: bool | None) -> bool | None:

@@ -3,7 +3,7 @@
 import copy
 import gc
 from dataclasses import dataclass, field, replace
-from typing import NotRequired, TypedDict
+from typing import Any, NotRequired, TypedDict
 
 import pydantic
 import pytest
@@ -88,6 +88,16 @@ def written(kind, stored, value, dropped=(), name="update"):
         (OpenFlat, ELM | GATE, ELM, ELM),
         (list[OpenFlat], [ELM | GATE, ASH], [ASH], (ASH,)),
         (Address | dict[str, int], GATE, {}, {}),
+        (Address | dict, ELM | GATE, ELM, ELM),
+        (Address | Any, ELM | GATE, ASH, ASH),
+        (Address | dict[str, str | int] | None, ELM | GATE, ELM, ELM),
+        (Address | dict[str, str], ELM | {"note": "x"}, ELM, ELM),
+        (Address | dict[str, str], ELM | GATE, ASH, ASH | GATE),
+        (Address | dict[str, int], ELM | GATE, ASH, ASH | GATE),
+        (dict[str, Address | dict], {"a": ELM | GATE}, {"a": ELM}, {"a": ELM}),
+        (list[Address | dict], [ELM | GATE], [ELM], (ELM,)),
+        (list[Address] | list[dict], [ELM | GATE], [ASH], (ASH,)),
+        (dict[str, Address] | dict, {"a": ELM | GATE}, {"a": ELM}, {"a": ELM}),
         (Sparse, ELM | GATE, {}, GATE),
         (Flat, ELM | GATE, ELM | {"unit": "b"}, ELM | GATE | {"unit": "b"}),
         (Flat, ELM | GATE | {"unit": "b"}, ELM, ELM | GATE),
@@ -102,6 +112,7 @@ def test_write_keeps_only_the_nested_fields_of_other_releases(kind, stored, valu
     [
         (list[Address], [ELM | GATE], [ELM, ASH]),
         (list[Address | Line], [ELM | GATE], [ASH]),
+        (list[Address | dict[str, str]], [ELM | GATE], [ASH]),
         (list[list[Address]], [[ELM | GATE]], [[ASH]]),
         (list[Site], [{"name": "a", "doors": [ELM | GATE]}], [{"name": "b", "doors": [ELM]}]),
         (dict[str, list[Address]], {"a": [ELM | GATE]}, {"a": [ASH]}),
