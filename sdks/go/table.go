@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"reflect"
 	"slices"
 
@@ -32,6 +33,7 @@ type TableOptions struct {
 	Dropped []string
 	// Formats has the format of each string field that holds decimals or times, so that all readers compare them by
 	// value. A time.Time needs none, nor does a type that is encoded as the text of a number, unless it is in an any.
+	// A nested field is named as in "bill.tip", "lines[].price" or "prices.*".
 	Formats map[string]FieldFormat
 }
 
@@ -109,6 +111,9 @@ func (t Table[T]) InsertMany(ctx context.Context, rows []T, options ...StateOpti
 		seen[key.key], stored[i] = true, fields
 		updates[i] = t.change(key, "insert", fields, &wire.Data{Kind: &wire.Data_Text{Text: string(t.ifExists)}})
 	}
+	for i, row := range rows {
+		t.remember(fromData(stored[i][t.rows.key]), row)
+	}
 	return t.write(ctx, updates, t.formats.of(stored...), options)
 }
 
@@ -126,19 +131,30 @@ func (t Table[T]) Update(ctx context.Context, key any, fields map[string]any, op
 }
 
 // Save writes the fields in which row differs from was, so that edits which arrived since that read survive. The two
-// must not share a slice, a map or a pointer that was changed. It fails if the node has no such row.
+// may share a slice, a map or a pointer, if a table has read or written was. It fails if the node has no such row.
 func (t Table[T]) Save(ctx context.Context, row, was T, options ...StateOption) error {
 	old, oldErr := t.rows.stored(was)
 	changed, err := t.rows.stored(row)
 	if err = cmp.Or(err, oldErr); err != nil {
 		return t.invalid(err)
 	}
-	for name, value := range old {
-		if identity(changed[name]) == identity(value) {
+	parts := maps.Collect(partsOf(reflect.ValueOf(was)))
+	for field, name := range t.rows.storedNames {
+		if identity(changed[name]) == identity(old[name]) && !changedInPlace(parts[field]) {
 			delete(changed, name)
 		}
 	}
-	return t.edit(ctx, old[t.rows.key], changed, options)
+	if err = t.edit(ctx, old[t.rows.key], changed, options); err == nil {
+		t.remember(fromData(old[t.rows.key]), row)
+	}
+	return err
+}
+
+// remember records a struct that is read or written, because it may become the was of a Save.
+func (t Table[T]) remember(key any, row T) {
+	if t.rows.hasReferences {
+		rememberRow(fmt.Sprint(t.name, separator, key), row)
+	}
 }
 
 // Get returns the row with a key, or nil.
@@ -239,6 +255,7 @@ func (t Table[T]) read(entry Entry) (*T, error) {
 	if err != nil {
 		return nil, notApplied("unreadable_answer", "%s, key %.64v: %v", t.name, stored[t.rows.key], err)
 	}
+	t.remember(stored[t.rows.key], row)
 	return &row, nil
 }
 
