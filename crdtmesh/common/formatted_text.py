@@ -23,6 +23,12 @@ def is_decimal(text: str) -> bool:
     return _DECIMAL.fullmatch(text) is not None
 
 
+def exact_number(text: str) -> float | str:
+    """Parses a JSON number in a condition. One that a float would round stays text, which a decimal field compares."""
+    number = float(text)
+    return text if is_decimal(text) and Decimal(text) != Decimal(repr(number)) else number
+
+
 def is_time(text: str) -> bool:
     """Whether a text is a date, a time of day or both, in the order of ISO 8601."""
     if (match := _match_time(text)) is None:

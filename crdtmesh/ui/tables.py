@@ -5,6 +5,7 @@ import json
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
 from typing import Any, Final
 
+from crdtmesh.common.formatted_text import exact_number
 from crdtmesh.common.json_depth import is_too_deep
 from crdtmesh.common.tagged_json import untagged
 from crdtmesh.edge.http_api.keepalives import HEARTBEAT
@@ -71,7 +72,7 @@ class TableRoutes:
 def conditions_in(text: str) -> list[tuple[str, str, Any]]:
     """Parses the parameter `where`. Raises `ValueError` if it is no list of conditions."""
     try:
-        found = json.loads(text)
+        found = json.loads(text, parse_float=exact_number)
     except ValueError, RecursionError:
         found = None
     if isinstance(found, list) and not is_too_deep(found):

@@ -8,13 +8,15 @@ from pathlib import PurePosixPath
 from typing import Annotated
 
 import pytest
-from pydantic import BaseModel, ConfigDict, Field, PlainSerializer, model_validator
+from pydantic import BaseModel, ConfigDict, Field, PlainSerializer, field_serializer, model_serializer, model_validator
 
+from crdtmesh.cli.state.table import _operand
 from crdtmesh.sdk.errors import InvalidOperation, InvalidRequest
 from crdtmesh.sdk.handles.row_declarations import RowDeclarations
 from crdtmesh.sdk.handles.row_format import RowFormat
 from crdtmesh.sdk.handles.row_queries import RowQueries
 from crdtmesh.testing import simulated
+from crdtmesh.ui.tables import conditions_in
 from crdtmesh.wire.payloads import PayloadError
 from tests.unit.crdtmesh.sdk.handles.tables import idle
 
@@ -116,3 +118,77 @@ def test_default_that_varies_is_not_sent(name):
 def test_set_of_several_items_is_refused_as_an_operand():
     with pytest.raises(PayloadError, match="set"):
         request_of(Validated, ("labels", "=", {"a", "b"}))
+
+
+class Priced(BaseModel):
+    id: int
+    currency: str = "EUR"
+    price: Decimal
+    at: dt.datetime = NOON
+
+    @field_serializer("price")
+    def with_currency(self, price):
+        return f"{price} {self.currency}"
+
+
+class Tagged(BaseModel):
+    id: int
+    photo: bytes = b""
+
+    @model_serializer(mode="wrap")
+    def with_version(self, dump):
+        return dump(self) | {"version": 2}
+
+
+def test_operand_is_refused_if_its_serializer_fails():
+    # Its plain JSON would find no row.
+    with pytest.raises(PayloadError, match=r"price: Priced can't serialize .* pass the text"):
+        request_of(Priced, ("price", "=", Decimal(3)))
+
+
+@pytest.mark.parametrize(
+    ("of", "name", "value", "stored"),
+    [(Priced, "price", "3 EUR", "3 EUR"), (Priced, "at", NOON.date(), "2030-01-31"), (Tagged, "photo", b"ab", "ab")],
+)
+def test_operand_has_its_stored_form_beside_a_serializer(of, name, value, stored):
+    assert stored == request_of(of, (name, "=", value)).conditions[0].value.text
+
+
+class Converted(BaseModel):
+    id: int
+    is_paid: Annotated[bool, PlainSerializer(lambda is_paid: "yes" if is_paid else "no")] = False
+    serial: Annotated[int, PlainSerializer(str)] = 9
+    share: Annotated[float, PlainSerializer(lambda share: round(share, 2))] = 1.0
+
+
+@pytest.mark.slow
+@simulated(idle, seeds=1, count=1)
+async def test_plain_operand_finds_the_rows_that_a_serializer_has_converted(cluster):
+    await cluster.client("n1").table("farm", "sales").insert({"id": 1})
+    table = cluster.client("n1").table("farm", "sales", of=Converted)
+    await table.insert_many([Converted(id=2, is_paid=True, serial=10), Converted(id=3, serial=8, share=0.5)])
+    for condition, expected in [
+        (("is_paid", "=", True), [2]),
+        (("is_paid", "=", False), [3, 1]),
+        (("serial", "=", 10), [2]),
+        (("serial", ">", 8), [1, 2]),
+        (("share", ">", 0.999), [1, 2]),
+    ]:
+        assert expected == [row.id for row in await table.select(condition, order="serial")], condition
+
+
+@pytest.mark.parametrize(
+    ("name", "value", "stored"),
+    [("took", dt.timedelta(minutes=3), "PT3M"), ("labels", {"a"}, ["a"]), ("path", PurePosixPath("/b"), "/b")],
+)
+def test_update_takes_a_value_that_only_its_model_can_serialize(name, value, stored):
+    rows = RowFormat("farm/rows", Validated, "id", {}, ())
+    assert {name: stored} == rows.edited(rows.stored(Validated(id=1)), {name: value})
+
+
+@pytest.mark.parametrize(
+    ("text", "value"), [("1.000000000000000001", "1.000000000000000001"), ("0.10", 0.1), ("2e3", 2_000.0)]
+)
+def test_number_in_a_command_or_a_url_keeps_its_digits(text, value):
+    assert value == _operand(text)
+    assert [("price", "=", value)] == conditions_in(f'[["price", "=", {text}]]')
