@@ -4,15 +4,22 @@ Writers know different fields, so declarations are added to each other, keyword 
 """
 
 import json
+import re
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Any, Final, TypeAlias
 
 from crdtmesh.common.formatted_text import FORMAT_KEYWORDS
 
 Schema: TypeAlias = dict[str, Any]
 
-_ITEMS: Final = ("items", "additionalProperties")
+_CONTAINERS: Final = frozendict({"[]": "items", ".*": "additionalProperties"})
+_ITEMS: Final = tuple(_CONTAINERS.values())
+_FORMAT_NAMES: Final = frozendict({keyword: name for name, keyword in FORMAT_KEYWORDS.items()} | {"time": "time"})
+
+_PATH: Final = re.compile(r"[^.\[]+(?:\[\]|\.[^.\[]+){1,32}")  # no value is nested deeper
+_STEP: Final = re.compile(r"(?=[.\[])")
+
 # The keywords that are stored whole. `required` is not among them, because no host migrates a row.
 _PLAIN: Final = ("format", "type", "default", "anyOf", "prefixItems")
 
@@ -20,12 +27,51 @@ _PLAIN: Final = ("format", "type", "default", "anyOf", "prefixItems")
 _MEMBERS_MAX: Final = 100
 
 
-def named_schemas(formats: Mapping[str, str]) -> dict[str, Schema]:
-    """Returns the schemas for `{"price": "decimal"}`. Raises `ValueError` for an unknown format."""
-    for field, name in formats.items():
+def named_schemas(formats: Mapping[str, str], fields: Collection[str] = ()) -> dict[str, Schema]:
+    """Returns the schemas for `{"price": "decimal", "lines[].at": "time"}`. Raises `ValueError` for an unknown format.
+
+    `fields` are the names of a class's fields. Without them, a name such as `a.b` is both a field and a path.
+    """
+    found: dict[str, Schema] = {}
+    for path, name in formats.items():
         if not (isinstance(name, str) and name in FORMAT_KEYWORDS):
-            raise ValueError(f"expected decimal, time or text as the format of {field!r:.64}, got {name!r:.64}")
-    return {field: {"format": FORMAT_KEYWORDS[name]} for field, name in formats.items()}
+            raise ValueError(f"expected decimal, time or text as the format of {path!r:.64}, got {name!r:.64}")
+        readings = [[path]] if path in fields else [steps_of(path)] if fields else [[path], steps_of(path)]
+        for field, *steps in readings:
+            schema: Schema = {"format": FORMAT_KEYWORDS[name]}
+            for step in reversed(steps):
+                schema = {_CONTAINERS[step]: schema} if step in _CONTAINERS else {"properties": {step[1:]: schema}}
+            found[field] = merged(found.get(field, {}), schema)
+    return found
+
+
+def steps_of(path: str) -> list[str]:
+    """Splits a path into its field and its steps: `.name` for a member, `[]` for items, and `.*` for a map's values."""
+    return _STEP.split(path) if _PATH.fullmatch(path) else [path]
+
+
+def has_path(row: Mapping[str, Any], path: str) -> bool:
+    """Whether a row has a field with this name, or a value at this path."""
+    field, *steps = steps_of(path)
+    found = [row[field]] if field in row else []
+    for step in steps:
+        if step == "[]":
+            found = [item for each in found if isinstance(each, list | tuple) for item in each]
+        else:
+            objects = [each for each in found if isinstance(each, Mapping)]
+            found = [each[name] for each in objects for name in each if step in (".*", f".{name}")]
+    return path in row or bool(found)
+
+
+def formats_in(schemas: Mapping[str, Schema]) -> dict[str, str]:
+    """Returns the inverse of `named_schemas`: `decimal`, `time` or `text` for each path that is declared so."""
+    found: dict[str, str] = {}
+    for path, schema in schemas.items():
+        if name := _FORMAT_NAMES.get(schema.get("format", "")):
+            found[path] = name
+        parts = {f"{path}.{member}": part for member, part in schema.get("properties", {}).items()}
+        found |= formats_in(parts | {path + step: schema[key] for step, key in _CONTAINERS.items() if key in schema})
+    return found
 
 
 def merged(old: Schema, new: Schema) -> Schema:

@@ -43,23 +43,39 @@ type valueFormats struct {
 // rowDeclarations has what a table knows about its fields before it sees a value, by their stored names.
 type rowDeclarations struct {
 	types map[string]reflect.Type
-	named map[string]string
+	named []namedFormat
 }
 
+// namedFormat is an entry of [TableOptions.Formats]. A step is ".name" for a member, "[]" for items, or ".*" for the
+// values of a map.
+type namedFormat struct {
+	field, keyword string
+	steps          []string
+}
+
+var (
+	formatPath = regexp.MustCompile(`^([^.\[]+)((?:\[\]|\.[^.\[]+){1,32})$`)
+	formatStep = regexp.MustCompile(`\[\]|\.[^.\[]+`)
+)
+
 func newRowDeclarations(rows rowFormat, formats map[string]FieldFormat) (rowDeclarations, error) {
-	d := rowDeclarations{types: map[string]reflect.Type{}, named: map[string]string{}}
+	d := rowDeclarations{types: map[string]reflect.Type{}}
 	for _, field := range jsonFields(rows.kind) {
 		d.types[rows.storedNames[field.key]] = field.Type
 	}
-	for _, name := range sortedKeys(formats) {
+	for _, path := range sortedKeys(formats) {
+		name, steps := path, []string(nil)
+		if parts := formatPath.FindStringSubmatch(path); parts != nil && rows.storedNames[path] == "" {
+			name, steps = parts[1], formatStep.FindAllString(parts[2], -1)
+		}
 		if rows.storedNames[name] == "" {
 			return d, rows.noField(name)
 		}
-		keyword, isKnown := formatKeywords[formats[name]]
+		keyword, isKnown := formatKeywords[formats[path]]
 		if !isKnown {
-			return d, fmt.Errorf("expected decimal, time or text as the format of %s, got %.64q", name, formats[name])
+			return d, fmt.Errorf("expected decimal, time or text as the format of %s, got %.64q", path, formats[path])
 		}
-		d.named[rows.storedNames[name]] = keyword
+		d.named = append(d.named, namedFormat{rows.storedNames[name], keyword, steps})
 	}
 	return d, nil
 }
@@ -74,10 +90,32 @@ func (d rowDeclarations) of(rows ...map[string]*wire.Data) map[string]*valueForm
 			}
 		}
 	}
-	for name, keyword := range d.named {
-		found[name] = &valueFormats{Format: keyword}
+	for _, each := range d.named {
+		found[each.field] = found[each.field].withNamed(each.steps, each.keyword)
 	}
 	return found
+}
+
+// withNamed sets a format at the end of some steps. It may modify f.
+func (f *valueFormats) withNamed(steps []string, keyword string) *valueFormats {
+	if len(steps) == 0 {
+		return &valueFormats{Format: keyword}
+	}
+	if f == nil {
+		f = &valueFormats{}
+	}
+	switch step, rest := steps[0], steps[1:]; step {
+	case "[]":
+		f.Items = f.Items.withNamed(rest, keyword)
+	case ".*":
+		f.Entries = f.Entries.withNamed(rest, keyword)
+	default:
+		if f.Properties == nil {
+			f.Properties = map[string]*valueFormats{}
+		}
+		f.Properties[step[1:]] = f.Properties[step[1:]].withNamed(rest, keyword)
+	}
+	return f
 }
 
 // with adds the decimals and times of an encoded value. It may modify f.

@@ -62,3 +62,19 @@ func TestRowDeclaresItsDecimalsAndTimesOnceForEachConnection(t *testing.T) {
 		t.Errorf("expected %v after a reconnect, got %v", expected, found)
 	}
 }
+
+func TestFormatsNameNestedValuesByTheirPaths(t *testing.T) {
+	type tab struct {
+		ID   string `json:"id"`
+		Bill any    `json:"bill"`
+	}
+	rows, _ := newRowFormat(reflect.TypeFor[tab](), TableOptions{})
+	declarations, err := newRowDeclarations(rows, map[string]FieldFormat{"bill.tips[]": DecimalFormat, "bill.due.*": TimeFormat})
+	if err != nil {
+		t.Fatal(err)
+	}
+	expected := `{"properties":{"due":{"additionalProperties":{"format":"date-time"}},"tips":{"items":{"format":"decimal"}}}}`
+	if found := new(declaredFormats).missing("inn", "tabs", declarations.of()).GetFields()["bill"]; expected != found {
+		t.Errorf("expected %v, got %v", expected, found)
+	}
+}

@@ -1,14 +1,13 @@
 """`crdtmesh table formats`: shows and corrects what the writers of a table have declared about its fields."""
 
 import json
-from collections.abc import Iterator
 
 import click
 
 from crdtmesh.cli.support.client import client_command, fail, split_name
 from crdtmesh.cli.support.padded_columns import echo, echo_table
 from crdtmesh.errors import ConfigError
-lazy from crdtmesh.common.row_schemas import Schema
+lazy from crdtmesh.common.row_schemas import Schema, formats_in
 lazy from crdtmesh.crdts.maps.row import ROW_TYPE
 lazy from crdtmesh.sdk.client.client import Client
 lazy from crdtmesh.sdk.entries.many_updates import table_formats, update_many
@@ -22,7 +21,8 @@ lazy from crdtmesh.wire.gen.crdtmesh.v1.actors_pb2 import ListActorsRequest
     "changes",
     multiple=True,
     metavar="FIELD=FORMAT",
-    help="Declare the format of a stored field: decimal, time or text. May be repeated.",
+    help="Declare the format of a stored field, or of a path such as lines[].price: decimal, time or text. May be "
+    "repeated.",
 )
 @client_command
 async def show_formats(client: Client, *, output: str, name: str, changes: tuple[str, ...]) -> None:
@@ -46,7 +46,7 @@ async def show_formats(client: Client, *, output: str, name: str, changes: tuple
     schemas = await declared_schemas(client, system, table)
     if not given.keys() <= schemas.keys():  # previous release: its nodes ignore declarations
         fail("this node does not store formats; upgrade it", output=output, outcome="not_applied")
-    formats = dict(pair for field, schema in schemas.items() for pair in _formats_in(field, schema))
+    formats = formats_in(schemas)
     defaults = {field: schema["default"] for field, schema in schemas.items() if "default" in schema}
     if output == "json":
         click.echo(json.dumps({"formats": formats, "defaults": defaults}))
@@ -63,19 +63,3 @@ async def declared_schemas(client: Client, system: str, table: str) -> dict[str,
     found = await client.unary("Actors.List", ListActorsRequest(system=system, no_wait=True))
     texts = [each.state_formats[0] for each in found.stored if (each.id.name, each.state_type) == (table, ROW_TYPE)]
     return json.loads(texts[0])["schema"]["properties"] if texts else {}
-
-
-def format_name(schema: Schema) -> str:
-    """Returns `decimal`, `time` or `text` for a field that is declared so; otherwise an empty string."""
-    return {"decimal": "decimal", "date-time": "time", "time": "time", "text": "text"}.get(schema.get("format", ""), "")
-
-
-def _formats_in(path: str, schema: Schema) -> Iterator[tuple[str, str]]:
-    """Yields the path and the format of a field and of its parts, such as `address.since` and `tips[]`."""
-    if name := format_name(schema):
-        yield path, name
-    for member, part in schema.get("properties", {}).items():
-        yield from _formats_in(f"{path}.{member}", part)
-    for keyword, step in (("items", "[]"), ("additionalProperties", ".*")):
-        if keyword in schema:
-            yield from _formats_in(path + step, schema[keyword])

@@ -37,15 +37,20 @@ class RowDeclarations:
     def __init__(self, rows: RowFormat, formats: Mapping[str, str]) -> None:
         self._rows = rows
         try:
-            self._named = dict(zip(rows.stored_names(formats), named_schemas(formats).values(), strict=True))
+            named = named_schemas(formats, rows.attributes)
+            self._named = dict(zip(rows.stored_names(named), named.values(), strict=True))
         except (TypeError, ValueError) as error:
             raise DefinitionError(f"formats: {error}") from None
 
     @functools.cached_property
     def schemas(self) -> dict[str, Schema]:
         """What is known without a value. A class has a schema for each of its fields, which may be empty."""
-        found = _class_schemas(self._rows.of, tuple(self._rows.renamed.items())) if self._rows.renamed else {}
+        found = self._of_class
         return found | {name: merged(found.get(name, {}), schema) for name, schema in self._named.items()}
+
+    @property
+    def _of_class(self) -> dict[str, Schema]:
+        return _class_schemas(self._rows.of, tuple(self._rows.renamed.items())) if self._rows.renamed else {}
 
     @functools.cached_property
     def _texts(self) -> dict[str, str]:
@@ -57,7 +62,8 @@ class RowDeclarations:
             if type(value) in _SCALARS or (stored := self._rows.stored_name(name)) in self._typed:
                 continue
             if (schema := _schema_of(value)) and schema != found.get(stored):
-                found[stored] = merged(found.get(stored) or self.schemas.get(stored, {}), schema)
+                schema = merged(found.get(stored) or self.schemas.get(stored, {}), schema)
+                found[stored] = merged(schema, self._named[stored]) if stored in self._named else schema
 
     def texts(self, of_values: Mapping[str, Schema]) -> dict[str, str]:
         """Returns all schemas as JSON, with those that `add_values` has found."""
@@ -71,7 +77,9 @@ class RowDeclarations:
     @functools.cached_property
     def _typed(self) -> frozenset[str]:
         """The fields whose values can add nothing to their schemas, unlike those of the type `Any` or `dict`."""
-        return frozenset(name for name, each in self.schemas.items() if each.keys() & {"format", "type", "properties"})
+        with_formats = {name for name, each in self._named.items() if "format" in each}
+        typed = {name for name, each in self._of_class.items() if each.keys() & {"format", "type", "properties"}}
+        return frozenset(with_formats | typed)
 
     def reading_schema(self, attribute: str, operands: Iterable[Any]) -> str:
         """Returns a field's schema for one query, as JSON. If the handle names no format, an operand's type does."""

@@ -39,7 +39,7 @@ def refuse_ordered_text(words: Words, read: Mapping[SqlTable, set[str]], values:
         for path in (path for name, path in beside_numbers if name == column.lower()):
             if table.has_undeclared_text(column, path):
                 field = f"{column} ->> {path}" if path else column
-                remedy = "write it as a decimal" if path else "declare the field as decimal with crdtmesh table formats"
+                remedy = f"declare {'its path' if path else 'the field'} as decimal with crdtmesh table formats"
                 raise sqlite3.OperationalError(
                     f"{table.name}.{field} has text, but is compared with a number; use CAST, or {remedy}"
                 )

@@ -1,7 +1,7 @@
 /** Converts between the objects of a table and its stored rows, whose field names never change. */
 
 import { type MeshError, notApplied } from './errors.js'
-import { type FieldFormat, schemaOf } from './row-declarations.js'
+import { addFormat, type FieldFormat, type Formats, schemaOf, stepsOf } from './row-declarations.js'
 import { tagged } from './tagged-json.js'
 import { copyOf, identity, type Value } from './values.js'
 
@@ -20,8 +20,11 @@ export interface TableOptions<T> {
   storedAs?: { [K in keyof T]?: string }
   /** The stored names of the fields that the type no longer has. */
   dropped?: readonly string[]
-  /** The format of each field that holds decimals or times as text, so that all readers compare them by value. */
-  formats?: { [K in keyof T]?: FieldFormat }
+  /**
+   * The format of each field that holds decimals or times as text, so that all readers compare them by value. A nested
+   * one is named as in `bill.tip`, `lines[].price` or `prices.*`.
+   */
+  formats?: { [K in keyof T | `${keyof T & string}${'.' | '[]'}${string}`]?: FieldFormat }
 }
 
 /**
@@ -35,8 +38,7 @@ export class RowFormat<T extends object> {
   readonly key: string
   /** The stored names that are declared or dropped. */
   readonly known: readonly string[]
-  /** By stored name: the declared formats, and the JSON Schemas with these and the defaults. */
-  readonly formats = new Map<string, FieldFormat | undefined>()
+  /** By stored name: the JSON Schemas with the declared formats and the defaults. */
   readonly schemas = new Map<string, string>()
   readonly #storedNames = new Map<string, string>()
   readonly #defaults: Map<string, unknown>
@@ -48,7 +50,7 @@ export class RowFormat<T extends object> {
   ) {
     this.#defaults = new Map(Object.entries(of ?? {}))
     const renamed = new Map(Object.entries(storedAs as Record<string, string>))
-    for (const name of [key ?? 'id', ...renamed.keys(), ...Object.keys(formats)]) {
+    for (const name of [key ?? 'id', ...renamed.keys()]) {
       if (!this.#defaults.has(name)) throw new TypeError(`${label}: the row in \`of\` has no field ${name}`)
     }
     for (const name of this.#defaults.keys()) this.#storedNames.set(name, renamed.get(name) ?? name)
@@ -57,12 +59,16 @@ export class RowFormat<T extends object> {
     if (new Set(this.known).size < this.known.length) {
       throw new TypeError(`${label}: a name is used twice in \`of\`, \`storedAs\` and \`dropped\``)
     }
-    for (const [name, format] of Object.entries(formats as Record<string, FieldFormat | undefined>)) {
-      this.formats.set(this.storedName(name), format)
+    const declared = new Map([...this.#defaults.keys()].map((name): [string, Formats] => [name, {}]))
+    for (const [path, format] of Object.entries(formats as Record<string, FieldFormat | undefined>)) {
+      const [name = '', ...steps] = declared.has(path) ? [path] : stepsOf(path)
+      const found = declared.get(name)
+      if (!found) throw new TypeError(`${label}: the row in \`of\` has no field ${name}`)
+      if (format !== undefined) addFormat(found, steps, path, format)
     }
     for (const [name, stored] of this.#storedNames) {
       const initial = stored === this.key ? undefined : (this.#defaults.get(name) ?? undefined)
-      const schema = schemaOf(name, this.formats.get(stored), initial)
+      const schema = schemaOf(declared.get(name), initial)
       if (schema) this.schemas.set(stored, schema)
     }
   }

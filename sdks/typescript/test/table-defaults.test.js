@@ -17,3 +17,15 @@ test('a query sends every default with which a row is read', () => {
     assert.equal(rows.readingSchema('old'), `{"default":${text}}`)
   }
 })
+
+test('formats name nested values by their paths', () => {
+  const of = { id: '', bill: undefined, 'v1.2': undefined }
+  const formats = { 'bill.lines[].price': 'decimal', 'bill.due.*': 'time', 'v1.2': 'text' }
+  const { schemas } = new RowFormat('inn/tabs', { of, storedAs: { bill: 'tab' }, formats })
+  assert.deepEqual(JSON.parse(schemas.get('tab')).properties, {
+    lines: { items: { properties: { price: { format: 'decimal' } } } },
+    due: { additionalProperties: { format: 'date-time' } },
+  })
+  assert.equal(schemas.get('v1.2'), '{"format":"text"}')
+  assert.throws(() => new RowFormat('inn/tabs', { of, formats: { 'bil.tip': 'decimal' } }), /has no field bil$/)
+})

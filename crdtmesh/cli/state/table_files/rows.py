@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, NamedTuple
 
 from crdtmesh.common.entry_keys import entry_key
+from crdtmesh.common.row_schemas import has_path
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import InvalidOperation
 from crdtmesh.crdts.maps.row import ROW_TYPE, encode_row
@@ -51,7 +52,7 @@ def having(rows: Iterable[FileRow], names: Iterable[str]) -> Iterator[FileRow]:
     """Yields the rows. Raises `BadFile` after the last one if none has a field that `--type` names."""
     absent, is_empty = set(names), True
     for row in rows:
-        absent, is_empty = absent - row.fields.keys(), False
+        absent, is_empty = {name for name in absent if not has_path(row.fields, name)}, False
         yield row
     if absent and not is_empty:
         raise BadFile(f"--type names {min(absent)!r:.64}, but no row has that field")

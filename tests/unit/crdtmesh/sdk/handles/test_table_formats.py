@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from crdtmesh.cli.state.table_formats import declared_schemas
+from crdtmesh.common.row_schemas import formats_in
 from crdtmesh.edge.grpc_api import stored_formats
 from crdtmesh.sdk import DefinitionError, InvalidOperation, InvalidRequest, LimitReached
 from crdtmesh.sdk.entries.many_updates import table_formats, update_many
@@ -179,3 +180,31 @@ async def test_invalid_declaration_is_refused(cluster):
     for text in ("{", "[]", '{"properties": 1}', '{"anyOf": 1}', json.dumps({"default": "x" * 70_000})):
         with pytest.raises(InvalidRequest, match="JSON Schema"):
             await update_many(client.unary, "farm", [], formats=TableFormats(table="lines", fields={"x": text}))
+
+
+@simulated(idle, seeds=[1], count=1)
+async def test_path_declares_a_nested_decimal(cluster):
+    client = cluster.client()
+    for number, (path, nest, cell) in enumerate(
+        [
+            ("x.tip", lambda text: {"tip": text}, "x ->> 'tip'"),
+            ("x[].tip", lambda text: [{"tip": text}], "x ->> '$[0].tip'"),
+            ("x.*", lambda text: {"tea": text}, "x ->> 'tea'"),
+        ]
+    ):
+        rows = [nest("120.00"), nest("9.50")]
+        await write(client.table("farm", f"plain{number}", formats={path: "decimal"}), *rows)
+        await write(client.table("farm", f"typed{number}", of=line(Any), formats={path: "decimal"}), *rows)
+        await write(client.table("farm", f"later{number}"), *rows)
+        await update_many(client.unary, "farm", [], formats=table_formats(f"later{number}", {path: "decimal"}))
+        for name in (f"plain{number}", f"typed{number}", f"later{number}"):
+            assert [1, 0] == await found(client, f"select id from {name} order by {cell}", name), name
+            assert {path: "decimal"} == formats_in(await declared_schemas(client, "farm", name))
+
+
+@simulated(idle, seeds=[1], count=1)
+async def test_name_with_a_dot_also_declares_that_field(cluster):
+    table = cluster.client().table("farm", "lines", formats={"net.eur": "decimal"})
+    await table.insert_many([{"id": 0, "net.eur": "120.00", "net": 1}, {"id": 1, "net.eur": "9.50", "net": 2}])
+    assert [1, 0] == await found(cluster.client(), 'select id from lines order by "net.eur"')
+    assert [1] == [row["id"] for row in await table.select(("net", ">", 1))]
