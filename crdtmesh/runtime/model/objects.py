@@ -107,7 +107,7 @@ class Turn:
         is_one_way: no client waits for its outcome. Its timeout restarts when it is dispatched.
         is_existing_only: it is refused if its instance does not exist.
         is_void: the host's result will be discarded, because the turn saw the changes of an earlier turn that the node
-            rejected.
+            rejected. If it still has a caller, it then returns to the mailbox.
         predecessor: for a chained event, the turn that must succeed before it may start
             (`turns.mailboxes.event_pipeline`).
         projection_pass: for a dispatched event, the name of its projection's pass (`history.generations`).

@@ -267,8 +267,9 @@ class Context(Generic[StateT]):
         """Deletes this instance if the turn is committed: its state, its record, its timers and its subscriptions.
 
         The turn's result and effects stay, and its changes of the state are discarded. Calls that the host has already
-        got do not start, and fail as `undone`. The next call runs `init`, and creates a new instance. So does a waiting
-        message, a job's reply or a `client.schedule`, unless its action finds the initial state and deletes it again:
+        got fail as `undone` without starting, unless they are durable or have an operation id. The next call runs
+        `init`, and creates a new instance. So does a waiting message, a job's reply or a `client.schedule`, unless its
+        action finds the initial state and deletes it again:
 
             if not ctx.state:
                 return ctx.delete()
