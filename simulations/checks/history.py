@@ -36,6 +36,9 @@ RIGHTS_WAIT_NS: Final = 5 * SECOND_NS
 RECLAIM_WAIT_NS: Final = 5 * SECOND_NS
 # How long it lets a returning node read an entry that looks expired, before a write empties it.
 EXPIRY_READ_NS: Final = 5 * SECOND_NS
+# For how long after its start a node fetches what it missed, and how long that write may wait for the entry's shard.
+RETURN_NS: Final = 15 * SECOND_NS
+CATCH_UP_NS: Final = 60 * SECOND_NS
 
 
 def convergence(history: History, finals: Sequence[FinalState]) -> list[str]:
@@ -237,7 +240,7 @@ def progress(history: History, finals: Sequence[FinalState]) -> list[str]:
 
     Entries that actors use are excluded, because updates wait for running turns and reads wait for those updates. An
     update that spends a bounded counter's rights may wait for them, for a limited time. So may a write for the read of
-    an entry that looks expired.
+    an entry that looks expired, or at a restarted node for its shard, which may have a longer ttl.
     """
     del finals
     acted = {call.key for call in history.calls if call.route is Route.ACTOR}
@@ -248,10 +251,21 @@ def progress(history: History, finals: Sequence[FinalState]) -> list[str]:
             continue
         allowed_ns = PROMPT_NS + _rights_wait_ns(history, call)
         if call.is_update and _may_look_expired(history, call):
-            allowed_ns += EXPIRY_READ_NS
+            allowed_ns += CATCH_UP_NS if _may_lack_shard(history, call) else EXPIRY_READ_NS
         if took_ns > allowed_ns + history.stalled_ns(call.node, call.invoked_ns, call.completed_ns):
             failures.append(f"call {call.number} to {call.node} took {took_ns / 1e9:.1f} s: {_shown(call)}")
     return failures
+
+
+def _may_lack_shard(history: History, call: Call) -> bool:
+    """Whether the call's node had just restarted, and another node had applied an update before that."""
+    restarts_ns = [start_ns for start_ns, _ in history.runs.get(call.node, [])[1:]]
+    return any(
+        each.events and (each.ran_on or each.node) != call.node and each.invoked_ns < start_ns
+        for start_ns in restarts_ns
+        if start_ns <= call.invoked_ns < start_ns + RETURN_NS
+        for each in history.calls
+    )
 
 
 def _may_look_expired(history: History, call: Call) -> bool:

@@ -303,6 +303,20 @@ def test_only_a_write_of_an_entry_that_may_look_expired_waits_for_a_read_and_not
     assert is_flagged(ttl_ms=None, took_s=2)
 
 
+def test_write_waits_for_the_shard_of_an_expired_entry_only_at_a_node_that_has_just_restarted() -> None:
+    def is_flagged(*, restarted_s: int, took_s: int, writer: str = "n2") -> bool:
+        first = call(COUNTER, Operation("increment"), dot=(B, 1), ttl_ms=1_000, node=writer)
+        slow = call(COUNTER, Operation("increment"), dot=(A, 1), sees={B: 1}, at=30_000_000_000)
+        slow.completed_ns = slow.invoked_ns + took_s * 1_000_000_000
+        runs = {"n1": [(0, 1), (restarted_s * 1_000_000_000, None)]}
+        return bool(checkers.progress(History([first, slow], runs=runs), []))
+
+    assert not is_flagged(restarted_s=29, took_s=7)
+    assert is_flagged(restarted_s=29, took_s=62)
+    assert is_flagged(restarted_s=10, took_s=7)
+    assert is_flagged(restarted_s=29, took_s=7, writer="n1")
+
+
 def is_wait_excused(*earlier: Call, sees: Mapping[bytes, int], **facts) -> bool:
     slow = call(SET, Operation("add", ("z",)), dot=(A, 9), sees=sees, at=4_000_000_000)
     slow.completed_ns += 3_000_000_000
