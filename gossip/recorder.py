@@ -23,6 +23,16 @@ _LOG = logging.getLogger("gossip.agent")
 
 _REJECT_LOG_INTERVAL_S = 10.0
 
+# Members cause these in normal operation, so they are logged as information.
+_ORDINARY = frozenset(
+    {
+        RejectReason.NAME_CONFLICT,  # a member has changed its address
+        RejectReason.WRONG_NAME,  # this node has got a member's former address
+        RejectReason.UNKNOWN_TARGET,  # this node has restarted, and does not know all members yet
+        RejectReason.STREAM_TIMEOUT,  # a member has lost its power or network within an exchange
+    }
+)
+
 
 @dataclass(slots=True)
 class Counters:
@@ -74,17 +84,15 @@ class Recorder:
                 counters.refutations += 1
             case NameConflict(name, holder, claimant):
                 counters.name_conflicts += 1
-                # No warning, because a member that has changed its address causes the same event.
                 detail = f"{name[:64]!r} is held by {holder}"
-                self._log_rejected(RejectReason.NAME_CONFLICT, claimant, detail, logging.INFO)
+                self._log_rejected(RejectReason.NAME_CONFLICT, claimant, detail)
             case _:
                 pass
 
-    def _log_rejected(
-        self, reason: RejectReason, source: Endpoint | None, detail: str, level: int = logging.WARNING
-    ) -> None:
+    def _log_rejected(self, reason: RejectReason, source: Endpoint | None, detail: str) -> None:
         """Logs at most one line per reason and interval, because any sender can cause rejections."""
         now = time.monotonic()
         if now >= self._log_after.get(reason, 0.0):
             self._log_after[reason] = now + _REJECT_LOG_INTERVAL_S
+            level = logging.INFO if reason in _ORDINARY else logging.WARNING
             _LOG.log(level, "packet.rejected reason=%s source=%s detail=%.256r", reason.value, source, detail)

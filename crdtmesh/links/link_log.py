@@ -26,6 +26,9 @@ _QUIET_REASONS: Final = frozenset(
     }
 )
 
+# The peer has lost its power or network, sleeps, or has restarted. If it stays away, gossip warns with `member.died`.
+_ABSENCE_REASONS: Final = frozenset({CloseReason.IDLE_TIMEOUT, CloseReason.DRAIN_TIMEOUT, CloseReason.UNEXPECTED_PEER})
+
 
 class LinkLog:
     """Writes the log events of one `LinkManager`."""
@@ -40,10 +43,11 @@ class LinkLog:
             event(_LOG, level, name, exc_info=exc_info, suppressed=self._limit.suppressed, **fields)
 
     def closed(self, connection: Connection, closed: Closed) -> None:
-        """Logs `link.closed`, as a warning if the reason is unusual and was not logged recently."""
+        """Logs `link.closed`, as a warning if the reason shows a fault and was not logged recently."""
         is_loud = closed.reason not in _QUIET_REASONS and self._is_not_repeated(connection.peer_host, closed.detail)
+        level = logging.INFO if closed.reason in _ABSENCE_REASONS else logging.WARNING
         self.write(
-            logging.WARNING if is_loud else logging.DEBUG,
+            level if is_loud else logging.DEBUG,
             "link.closed",
             peer=connection.peer_name,
             host=connection.peer_host,

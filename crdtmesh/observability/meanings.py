@@ -128,7 +128,8 @@ tracing.not_installed
 # Other nodes
 
 member.died
-    A node did not answer probes and did not refute the suspicion.
+    A node did not answer probes and did not refute the suspicion. A node with `votes = false` may be off without a
+    warning, unless the cluster has `voters_max`.
   > Check that node. If it will not come back, run `crdtmesh members remove NAME`.
 
 member.name_conflict
@@ -147,17 +148,17 @@ member.apart
     A node announces an address that is unreachable from here.
   > Start it with `--bind` or `--advertise` set to its address in this network.
 
-address.changed address.lost
-    The machine's address has changed, its peers reach only another of its addresses, or it has none.
-  > Nothing; the node announces a new address as soon as it has one.
+address.lost
+    For three minutes, the machine has had no address for `bind` or `api_bind`.
+  > Check its network. The node announces a new address as soon as it has one.
 
 link.closed
-    A link closed unexpectedly. `reason` and `detail` say why.
+    A link was refused, or its other end broke the protocol. `reason` and `detail` say why.
   > Check the certificates, and that no other program listens on port 7947.
 
 discovery.mute
-    This network does not support multicast.
-  > Name a member with `--join`.
+    Multicast cannot be sent from the address in `bind`.
+  > Check that address, or name a member with `--join`.
 
 discovery.other_ip_version
     A discovered node uses the other IP version.
@@ -168,8 +169,8 @@ discovery.unregistered
   > Name a member with `--join`.
 
 discovery.unanswered
-    The node is alone: for ten seconds, it could not join at any known address. Writes that it acknowledges are stored
-    only on this node.
+    The node has no other member yet, and for ten seconds could not join at any known address. Writes that it
+    acknowledges are stored only on this node.
   > Check that a node runs there, that the address is right, and that port 7946 is open for TCP and UDP.
 
 discovery.unresolved
@@ -177,7 +178,7 @@ discovery.unresolved
   > Nothing, if the name will resolve later.
 
 packet.rejected
-    A gossip packet was dropped because it was unencrypted, damaged or from an unknown sender.
+    A gossip packet was dropped because it was unencrypted, damaged, or sent with another key or label.
   > If this continues, find out who sends the packets.
 
 # State

@@ -21,6 +21,8 @@ EVENT = re.compile(r"([a-z]+\.[a-z_]+)(?: |$)")
 
 # Events whose names are built at run time, or that are logged through a wrapper.
 MADE_UP = {
+    "discovery.mute",
+    "link.closed",
     "member.died",
     "packet.rejected",
     *(hazard.value for hazard in Hazard if hazard.is_warning),

@@ -4,6 +4,7 @@ Unauthenticated senders can cause reports, so the number of stored warnings and 
 """
 
 import logging
+import math
 import time
 from typing import Final
 
@@ -53,12 +54,24 @@ class ActiveWarnings:
     def __init__(self) -> None:
         self._recent = {row: RecentWarnings(row.shown_s) for row in Condition if row.shown_s}
         self._limits = {row.event: logs.RateLimit(LOGGED_PER_S) for row in Condition}
+        self._due_s: dict[Condition, float] = {}
 
     def note(self, condition: Condition, about: str = "", **facts: object) -> None:
         """Records and logs a warning. `about` is the node or address that it concerns, if any."""
         text = condition.says(**facts)
         self._recent[condition].note(about, text, now_s=time.monotonic())
         self.log(condition, text)
+
+    def note_lasting(self, condition: Condition, logged_after_s: float, /, **facts: object) -> None:
+        """Records a condition that usually ends by itself. The log warns once, if it is still reported this late."""
+        text, now_s = condition.says(**facts), time.monotonic()
+        if not self.shown(condition):
+            self._recent[condition].note("", text, now_s=now_s)
+            self._due_s[condition] = now_s + logged_after_s
+            logs.event(_LOG, logging.INFO, condition.event, meaning=text)
+        elif now_s >= self._due_s.get(condition, math.inf):
+            del self._due_s[condition]
+            self.log(condition, text)
 
     def log(self, condition: Condition, text: str) -> None:
         """Logs a warning if its condition has a log event, subject to a rate limit."""

@@ -1,10 +1,12 @@
 """Failed join attempts: the addresses that a lone node has tried, and why each attempt failed.
 
 A node that finds no peers still serves and acknowledges writes, as a mesh of its own. Its operator must know that, so
-`status` warns at once and the log warns if it persists.
+`status` warns at once and the log warns if it persists. A node that already has a mesh logs it only as information,
+because some machine of a mesh is always the first to be switched on.
 """
 
 import logging
+from collections.abc import Callable
 from typing import Final
 
 from crdtmesh.node.warnings.active import RecentWarnings
@@ -18,9 +20,14 @@ LOGGED_AFTER_S: Final = 10.0
 
 
 class FailedJoins:
-    """Tracks the results of a node's join attempts."""
+    """Tracks the results of a node's join attempts.
 
-    def __init__(self) -> None:
+    Args:
+        has_mesh: returns whether this node's stored mesh has other members.
+    """
+
+    def __init__(self, has_mesh: Callable[[], bool] = bool) -> None:
+        self._has_mesh = has_mesh
         self._failed = RecentWarnings(Condition.ALONE.shown_s)
         self._since_s: float | None = None
         self._is_logged = False
@@ -43,8 +50,9 @@ class FailedJoins:
         self._since_s = now_s if self._since_s is None else self._since_s
         if not self._is_logged and now_s - self._since_s >= LOGGED_AFTER_S:
             self._is_logged = True
+            level = logging.INFO if self._has_mesh() else logging.WARNING
             for meaning in self.shown(now_s=now_s):
-                logs.event(_LOG, logging.WARNING, Condition.ALONE.event, meaning=meaning)
+                logs.event(_LOG, level, Condition.ALONE.event, meaning=meaning)
 
     def shown(self, *, now_s: float) -> list[str]:
         """Returns the warning for a lone node, or an empty list if no attempt has failed recently."""

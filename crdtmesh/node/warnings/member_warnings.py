@@ -3,7 +3,7 @@
 import errno
 import socket
 import time
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from typing import Final
 
 import gossip
@@ -18,21 +18,33 @@ from crdtmesh.node.warnings.voter_warnings import voter_warnings
 _REJECTED_PACKETS: Final = (Condition.OTHER_KEYS, Condition.HIDDEN)
 _OTHER_KEYS: Final = frozenset({gossip.RejectReason.DECRYPTION, gossip.RejectReason.LABEL})
 
+ADDRESS_AWAITED_S: Final = 180.0
+"""How long a missing address is no fault. A laptop wakes before its Wi-Fi, and a router starts slower than a node."""
+
 
 class MemberWarnings:
     """Derives warnings from the events of a gossip agent.
 
     Args:
         tagged: the cluster's hash as it appears in tags; see `cluster_hash`.
+        enrolled: returns the members of this node's stored mesh, whether or not they run.
     """
 
-    def __init__(self, node: str, agent: gossip.Agent, *, cluster: str, tagged: str) -> None:
+    def __init__(
+        self,
+        node: str,
+        agent: gossip.Agent,
+        *,
+        cluster: str,
+        tagged: str,
+        enrolled: Callable[[], Collection[str]] = tuple,
+    ) -> None:
         self._node = node
         self._cluster = cluster
         self._tagged = tagged
         self._agent = agent
         self._noted = ActiveWarnings()
-        self._contacts = FailedJoins()
+        self._contacts = FailedJoins(lambda: any(name != node for name in enrolled()))
         self._conflicts = NameConflicts()
 
     def take(self, event: gossip.Event) -> None:
@@ -80,20 +92,19 @@ class MemberWarnings:
         if address is None:
             self._noted.end(Condition.ADDRESS_LOST)
             self._noted.end(Condition.NO_ADDRESS)
-        elif not self._noted.shown(Condition.ADDRESS_LOST):
-            self._noted.note(Condition.ADDRESS_LOST, address=address)
+        else:
+            self._noted.note_lasting(Condition.ADDRESS_LOST, ADDRESS_AWAITED_S, address=address)
 
     def lacks_address(self, bind: str) -> None:
         """Records that the node has had no address since its start."""
-        if not self._noted.shown(Condition.NO_ADDRESS):
-            self._noted.note(Condition.NO_ADDRESS, bind=bind)
+        self._noted.note_lasting(Condition.NO_ADDRESS, ADDRESS_AWAITED_S, bind=bind)
 
     def check_api_address(self, address: str) -> None:
         """Warns while the machine lacks the address of the endpoints."""
         if is_here(address):
             self._noted.end(Condition.NO_API_ADDRESS)
-        elif not self._noted.shown(Condition.NO_API_ADDRESS):
-            self._noted.note(Condition.NO_API_ADDRESS, address=address)
+        else:
+            self._noted.note_lasting(Condition.NO_API_ADDRESS, ADDRESS_AWAITED_S, address=address)
 
     def shown(
         self, present: Collection[gossip.Member], voters: Collection[str], unlinked: Collection[str] = ()

@@ -12,7 +12,7 @@ import pytest
 from crdtmesh.node.warnings.catalog import Condition
 
 NODE = Path(__file__).parents[5] / "crdtmesh" / "node"
-REPORTING = {"says", "note", "_warn"}
+REPORTING = {"says", "note", "note_lasting", "_warn"}
 
 
 def told(source: str) -> Iterator[tuple[str, set[str]]]:

@@ -1,13 +1,14 @@
 """The warnings about members."""
 
+import time
 from types import SimpleNamespace
 
 import pytest
 
 import gossip
 from crdtmesh.node.mesh_tag import TAG, MeshTag, cluster_hash
-from crdtmesh.node.warnings import member_warnings
-from crdtmesh.node.warnings.member_warnings import MemberWarnings, is_unreachable_from
+from crdtmesh.node.warnings import active, member_warnings
+from crdtmesh.node.warnings.member_warnings import ADDRESS_AWAITED_S, MemberWarnings, is_unreachable_from
 
 
 @pytest.mark.parametrize(
@@ -150,9 +151,16 @@ async def test_key_mismatch_is_not_also_reported_as_a_closed_port() -> None:
         assert "different gossip keys" in text
 
 
-async def test_a_lost_address_is_logged_once_and_shown_until_it_is_back(caplog: pytest.LogCaptureFixture) -> None:
+async def test_a_lasting_loss_of_the_address_is_logged_once_and_shown_until_it_is_back(caplog, monkeypatch) -> None:
     async with agent_of("n1", "home") as agent:
         warnings = MemberWarnings("n1", agent, cluster="home", tagged=cluster_hash("home"))
+        for _ in range(3):
+            warnings.lost_address("192.0.2.9")
+        assert "address.lost" not in caplog.text
+        assert 1 == len(warnings.shown([], []))
+
+        later_s = time.monotonic() + ADDRESS_AWAITED_S
+        monkeypatch.setattr(active, "time", SimpleNamespace(monotonic=lambda: later_s))
         for _ in range(3):
             warnings.lost_address("192.0.2.9")
         assert 1 == caplog.text.count("address.lost")
