@@ -41,6 +41,7 @@ _LOG: Final = logging.getLogger(__name__)
 _ALL_ADDRESSES: Final = "0.0.0.0"  # noqa: S104 - only after the owner has chosen a certificate or plain HTTP
 _HELLO_REUSED_S: Final = 0.25  # hundreds of sockets ask for it, and it visits every member
 _SKIPPED_SHOWN_MAX: Final = 20
+_SUPERSEDED_S: Final = 10.0  # each check reads all grants, and only a restore depends on it
 
 
 class PageNode(Protocol):
@@ -129,6 +130,8 @@ class NodePages:
         config = self._config
         with contextlib.suppress(CommitLost, OSError, ReplicationError):  # the store is read-only until a restart
             await self.sign_ins.bind_to_first_key()
+        if self._revoked is not None:
+            closing.callback(start_task(self._revoke_superseded(), name="page revocations").cancel)
         if config.www is None:
             if self._revoked is not None:
                 closing.callback(start_task(self._withdraw_url(), name="page url").cancel)
@@ -228,6 +231,14 @@ class NodePages:
                 publish_url(self._engine, self._config.name, self.url)
                 return True
         return False
+
+    async def _revoke_superseded(self) -> None:
+        """Revokes the ids of grants that arrive after their holder's revocation, because only ids survive a restore."""
+        while True:
+            await asyncio.sleep(_SUPERSEDED_S)
+            if superseded := self.sign_ins.superseded():
+                with contextlib.suppress(CommitLost, ReplicationError):  # the store is read-only
+                    await self.revoke(superseded)
 
     async def _withdraw_url(self) -> None:
         while not self._publish_url():  # noqa: ASYNC110 - readiness has no event

@@ -77,13 +77,13 @@ async def revoke(client: Client, holder: str, output: str) -> None:
     """
     count = (await client.unary("Pages.Revoke", pages_pb2.RevokePageRequest(holder=holder))).count
     absent = uninformed_among(await client.members(), (await client.status()).majority.voters).absent
-    if not count:
-        unknown = f"; one may have been issued at {', '.join(absent)}, which it cannot reach" if absent else ""
-        fail(f"this node knows no sign-in of {holder!r:.64}{unknown}; see crdtmesh pages list", output=output)
+    unknown = f"this node knows no sign-in of {holder!r:.64}"
+    if not count and not absent:
+        fail(f"{unknown}; see crdtmesh pages list", output=output)
     if output == "json":
         click.echo(json.dumps({"revoked": holder, "count": count, "absent": absent}))
         return
-    echo(f"{holder} is signed out")
+    echo(f"{holder} is signed out" if count else f"{unknown}; any that another node has issued is revoked")
     if absent:
         echo(f"not reachable, and accepting the sign-ins until they return: {', '.join(absent)}")
 

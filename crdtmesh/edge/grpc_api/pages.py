@@ -85,6 +85,7 @@ class PagesServicer(pages_pb2_grpc.PagesServicer):
         """Revokes a holder's sign-ins."""
         pages = await self._caught_up(context)
         own = pages.sign_ins.revocable(request.holder)
+        await pages.sign_ins.revoke(request.holder)
         await pages.revoke(own)
         return pages_pb2.RevokePageResponse(count=len(own))
 

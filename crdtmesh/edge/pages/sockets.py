@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import json
 import secrets
 from collections import Counter
 from collections.abc import Callable
@@ -43,6 +44,8 @@ HELLO_S: Final = 2.0
 """The period of `hello`, by which a page notices a dead node, and of the check that its sign-in is still in force."""
 _STALLED_S: Final = 10.0  # a page that accepts no data for this long has given the socket up
 _CLOSE_S: Final = 1.0
+PART_CHARS_MAX: Final = 32_768
+"""A larger reply is sent in parts. A browser reports only whole messages, and takes 6 s without one for a dead node."""
 
 
 class Site(Protocol):
@@ -270,7 +273,13 @@ class _Socket:
 
     async def _post(self, request: int, reply: Reply) -> None:
         """Sends a reply, and waits while the page is slow to read."""
+        text = json.dumps({"id": request, **reply})
         try:
-            await self._response.send_json({"id": request, **reply})
+            if len(text) <= PART_CHARS_MAX:
+                await self._response.send_str(text)
+                return
+            for start in range(0, len(text), PART_CHARS_MAX):
+                end = start + PART_CHARS_MAX
+                await self._response.send_json({"id": request, "part": text[start:end], "more": end < len(text)})
         except ConnectionError:
             self.end(WSCloseCode.GOING_AWAY)

@@ -281,8 +281,11 @@ PAGE_FIRST_KEY: Final[HiddenKind] = HiddenKind(
     "FWWRegister",
     "page first key\x1f",
 )
+PAGE_REVOCATIONS: Final[HiddenKind] = HiddenKind(
+    "A random id for each revocation of a holder", "edge.pages.sign_ins", "GSet", "page revocations\x1f"
+)
 PAGE_URL: Final[HiddenKind] = HiddenKind(
-    "Where a node serves the page", "edge.pages.urls", "LWWRegister", "page url\x1f"
+    "Where a node serves the page", "edge.pages.urls", "LWWRegister", "page url\x1f", is_bookkeeping=True
 )
 
 KINDS: Final[tuple[HiddenKind, ...]] = (
@@ -333,5 +336,6 @@ KINDS: Final[tuple[HiddenKind, ...]] = (
     PAGE_GRANT,
     PAGE_CLAIM,
     PAGE_FIRST_KEY,
+    PAGE_REVOCATIONS,
     PAGE_URL,
 )

@@ -133,8 +133,15 @@ export class Socket {
     made.socket = new WebSocket(`ws://${machine.address}:9080/mesh/socket`, ["crdtmesh.1", `${link.split("=")[1]}.${secret}`]);
     await new Promise((resolve) => {
       made.socket.onclose = ({ code }) => resolve((made.closeCode = code));
+      const parts = {};
       made.socket.onmessage = ({ data }) => {
-        const message = JSON.parse(data);
+        let message = JSON.parse(data);
+        if ("part" in message) {
+          const { id, part, more } = message, text = (parts[id] ?? "") + part;
+          parts[id] = more ? text : "";
+          if (more) return;
+          message = JSON.parse(text);
+        }
         if (message.hello) resolve((made.hello = message.hello));
         else made.#replies.push(message);
       };

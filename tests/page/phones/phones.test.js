@@ -59,7 +59,8 @@ test("without faults", { concurrency: true }, async (t) => {
         await page.evaluate(() => goOffline());
         await page.until(() => state.state !== "live"); // or the call could leave on the closing socket
         await page.evaluate((seat) => mesh.send("order", seat), seat);
-        await assert.rejects(page.evaluate((link) => mesh.signIn(link), link), /no node has accepted the link/);
+        await page.evaluate((hash) => (location.hash = hash), new URL(link).hash);
+        await page.until(() => !location.hash);
         // If the earlier sign-in connected first, the page would rightly send the queue under it.
         await page.evaluate((code) => ((globalThis.onlyCode = code), goOnline()), link.split("=")[1]);
       };
@@ -74,6 +75,25 @@ test("without faults", { concurrency: true }, async (t) => {
       await inn.sync(bar);
       assert.deepEqual((await inn.rows(bar, "lines", { seat: "same" })).map((row) => row.waiter), ["dan"]);
       assert.deepEqual(await inn.rows(bar, "lines", { seat: "other" }), []);
+      await page.context().close();
+    }),
+
+    t.test("a link that signIn has rejected signs in only when it is pasted again", async () => {
+      const page = await phone.signIn(await inn.invite(bar, "kim")), link = await inn.invite(bar, "lou");
+      const paste = (link) => page.evaluate((link) => mesh.signIn(link).then(() => mesh.call("who"), (error) => error.code), link);
+      await page.evaluate(() => goOffline());
+      await page.until(() => state.state !== "live");
+      assert.equal(await paste(link), "not_connected");
+
+      await page.evaluate(() => goOnline());
+
+      await page.until(() => state.state === "live");
+      assert.equal(await paste(`#link=${"c".repeat(22)}`), "forbidden");
+      assert.equal(await page.evaluate(() => mesh.call("who")), "kim");
+      await page.evaluate(() => mesh.send("tap", { label: "in flight", seconds: 1 }));
+      assert.equal(await paste(link), "lou");
+      const large = await page.evaluate(async (text) => (await mesh.call("echo", text)) === text, '"é😀'.repeat(20_000));
+      assert.ok(large, "a reply in parts arrives whole");
       await page.context().close();
     }),
 

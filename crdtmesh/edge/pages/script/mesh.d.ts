@@ -110,7 +110,7 @@ export interface Mesh<A = Untyped> {
   /** Deletes a failed call. */
   dismiss(call: FailedCall): Promise<void>
 
-  /** Signs in with a link that the user has pasted. Rejects if no node accepts it now; the script keeps trying. */
+  /** Signs in with a link that the user has pasted. Rejects, and changes nothing, if no node accepts it now. */
   signIn(link: string): Promise<void>
 }
 

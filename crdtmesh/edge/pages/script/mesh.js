@@ -11,7 +11,7 @@
  * @typedef {{ holder: string, template: string, expires_s: number }} Holder
  * @typedef {Holder & { session: string, last: number, node: string, is_ready: boolean, has_majority: boolean,
  *   missing: string[], urls: string[], release: string }} Hello
- * @typedef {{ id?: number, hello?: Hello, value?: any, error?: Failure }} Reply
+ * @typedef {{ id?: number, hello?: Hello, value?: any, error?: Failure, part?: string, more?: boolean }} Reply
  * @typedef {{ position: number, session: string, number: number }} Attempt
  * @typedef {QueuedCall & { position: number, idempotent: boolean, attempt?: Attempt, error?: Failure,
  *   wasUnknown?: boolean, isForeign?: boolean }} StoredCall
@@ -40,6 +40,7 @@ const LINK = /#link=([\w-]{22})(?![\w-])/
 /** @type {(code: string, message: string, outcome?: Failure['outcome']) => Failure} */
 const failure = (code, message, outcome = 'not_applied') => ({ code, message, outcome, transient: false })
 const IN_DOUBT = failure('connection_lost', 'its node is gone, and may have run it', 'unknown')
+const NOT_CONNECTED = { ...failure('not_connected', 'no node is connected'), transient: true }
 const FOREIGN = failure('forbidden', 'it was made before another holder signed in')
 
 export class MeshError extends Error {
@@ -177,7 +178,25 @@ class Store {
     return this.#transact(async (_, values) => {
       const known = [await result(values.get('credentials')), (await result(values.get('proposed')))?.credentials]
       if (known.some((each) => each?.startsWith(`${code}.`))) return
-      values.put({ credentials: `${code}.${randomId()}`, atMs: Date.now() }, 'proposed')
+      const withdrawn = await result(values.get('withdrawn'))
+      const credentials = withdrawn?.startsWith(`${code}.`) ? withdrawn : `${code}.${randomId()}`
+      values.put({ credentials, atMs: Date.now() }, 'proposed')
+    })
+  }
+
+  /**
+   * Stops offering a link, and returns whether it has signed in. Its secret is kept for another attempt, because a node
+   * whose reply was lost may have bound the link to it.
+   * @param {string} code
+   */
+  withdraw(code) {
+    return this.#transact(async (_, values) => {
+      const proposed = (await result(values.get('proposed')))?.credentials
+      if (proposed?.startsWith(`${code}.`)) {
+        values.delete('proposed')
+        values.put(proposed, 'withdrawn')
+      }
+      return Boolean((await result(values.get('credentials')))?.startsWith(`${code}.`))
     })
   }
 
@@ -196,9 +215,11 @@ class Store {
           calls.put({ ...call, attempt: undefined, isForeign: true, error: call.error ?? { ...FOREIGN, outcome } })
         }
       }
-      values.put(credentials, 'credentials')
-      values.put({ holder, template, expires_s }, 'holder')
-      values.put(urls, 'urls')
+      // A page whose storage is full can still connect, if nothing has changed.
+      for (const [key, value] of Object.entries({ credentials, holder: { holder, template, expires_s }, urls })) {
+        const sorted = Array.isArray(value) ? value.toSorted() : value
+        if (stringify(sorted) !== stringify(await result(values.get(key)))) values.put(sorted, key)
+      }
       return true
     })
   }
@@ -288,6 +309,8 @@ class Link {
   onchange = () => {}
   /** @type {Map<number, (reply: Reply | undefined) => unknown>} */
   #handlers = new Map()
+  /** @type {Map<number, string>} the text so far of each reply that arrives in parts */
+  #parts = new Map()
   #lastId = 0
   /** @type {WebSocket | undefined} */
   #socket
@@ -328,7 +351,10 @@ class Link {
       this.#handlers.set(id, handler)
       this.#socket?.send(stringify({ id, ...message }))
     }
-    return () => void (this.#handlers.delete(id) && this.#socket?.send(stringify({ cancel: id })))
+    return () => {
+      this.#parts.delete(id)
+      if (this.#handlers.delete(id)) this.#socket?.send(stringify({ cancel: id }))
+    }
   }
 
   /** @type {(message: object) => Promise<Reply | undefined>} */
@@ -356,6 +382,12 @@ class Link {
     if (reply.hello) {
       this.hello = reply.hello
       this.onchange()
+    } else if (reply.id && reply.part !== undefined) {
+      const text = (this.#parts.get(reply.id) ?? '') + reply.part
+      this.#parts.delete(reply.id)
+      if (!this.#handlers.has(reply.id)) return
+      if (reply.more) this.#parts.set(reply.id, text)
+      else this.#receive(parse(text))
     } else if (reply.id && !this.#handlers.get(reply.id)?.(reply)) {
       this.#handlers.delete(reply.id)
     }
@@ -370,7 +402,10 @@ class Link {
 async function cacheFiles(origin) {
   const listing = (await origin.ask({ files: true }))?.value
   if (!listing) return
-  for (const path of [...listing.paths, '/']) {
+  /** @type {string[]} */
+  const paths = listing.paths
+  const folders = paths.filter((path) => path.endsWith('/index.html')).map((path) => path.replace(/[^/]+$/, ''))
+  for (const path of [...paths, ...folders]) {
     try {
       const escaped = path.replace(/[%?#\\]/g, encodeURIComponent)
       const response = await fetch(escaped, { cache: 'reload', signal: AbortSignal.timeout(120_000) })
@@ -397,6 +432,8 @@ class Connection {
   #tabs = new BroadcastChannel('crdtmesh')
   /** @type {Status['state']} the state while there is no link */
   #state = 'connecting'
+  /** @type {'accepted' | 'refused' | 'unanswered'} what the last dial has learned about the newest credentials */
+  #newest = 'unanswered'
   #dialling = Promise.resolve()
   #reporting = Promise.resolve()
   #isReportDue = false
@@ -462,6 +499,23 @@ class Connection {
       this.listeners.set(listener, text)
       notify(listener, status)
     }
+  }
+
+  /** Dials until a proposed link has signed in, or no node accepts it. @param {string} code */
+  async signIn(code) {
+    await this.store.propose(code)
+    await this.dial()
+    // An accepted link waits while the earlier sign-in has a call in flight.
+    while (this.#newest === 'accepted' && (await this.store.load('proposed'))[0]?.credentials.startsWith(code)) {
+      await sleep(500)
+      await this.dial()
+    }
+    if ((await this.store.withdraw(code)) && this.#newest !== 'refused') return
+    throw new MeshError(
+      this.#newest === 'refused'
+        ? failure('forbidden', 'no node has accepted the link; it signs in once, within an hour')
+        : NOT_CONNECTED,
+    )
   }
 
   /** Dials all nodes, and keeps the best link, which may be the present one. */
@@ -574,6 +628,8 @@ class Connection {
     const best = open.sort((a, b) => rank(b) - rank(a))[0]
     for (const link of links) if (link !== best && link !== present) link.end()
     const isRefused = links.some((link) => link.credentials === offers[0] && link.closeCode === SIGNED_OUT)
+    const isAccepted = open.some((link) => link.credentials === offers[0])
+    this.#newest = isAccepted ? 'accepted' : isRefused ? 'refused' : 'unanswered'
     if (proposed && credentials && isRefused && Date.now() - proposed.atMs > DAY_MS) {
       await this.store.save('proposed', undefined)
     }
@@ -601,7 +657,7 @@ class Connection {
         if (link.closeCode === REPLACED) this.#dialling = this.#dialling.finally(() => sleep(LOOK_AGAIN_MS))
       } else if (urls !== String(link.hello.urls)) {
         urls = String(link.hello.urls)
-        this.store.save('urls', link.hello.urls).catch(reportError)
+        this.store.save('urls', link.hello.urls.toSorted()).catch(reportError)
       }
       this.#wake()
     }
@@ -653,8 +709,7 @@ export async function connect() {
     async call(action, argument) {
       const request = { call: action, argument: checked(action, argument) }
       await connection.firstDial
-      if (!connection.link)
-        throw new MeshError({ ...failure('not_connected', 'no node is connected'), transient: true })
+      if (!connection.link) throw new MeshError(NOT_CONNECTED)
       const reply = await connection.link.ask(request)
       if (!reply || reply.error) throw new MeshError(reply?.error ?? IN_DOUBT)
       return reply.value
@@ -686,11 +741,7 @@ export async function connect() {
     async signIn(link) {
       const code = LINK.exec(link.replace(/\s/g, ''))?.[1]
       if (!code) throw new MeshError(failure('invalid_request', 'expected the link of crdtmesh pages invite'))
-      await store.propose(code)
-      await connection.dial()
-      if (!connection.link?.credentials.startsWith(code)) {
-        throw new MeshError(failure('forbidden', 'no node has accepted the link; it signs in once, within an hour'))
-      }
+      await connection.signIn(code)
     },
   }
 }

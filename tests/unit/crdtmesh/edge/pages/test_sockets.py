@@ -139,6 +139,31 @@ async def test_sign_in_that_has_ended_makes_no_further_call(site, cause, monkeyp
     assert ["ann"] == taps
 
 
+async def test_revocation_ends_a_grant_from_a_node_that_did_not_know_of_it(site, monkeypatch):
+    await site.sign_ins.revoke("ann")
+    with monkeypatch.context() as partitioned:
+        partitioned.setattr(site.sign_ins, "_revocations", lambda _: 0)
+        missed, grant = await site.invite()
+    (later, _), (other, _) = await site.invite(), await site.invite("bob")
+
+    assert 4401 == await site.open(missed)
+    assert [grant] == site.sign_ins.superseded()
+    for code in (later, other):
+        assert "value" in await ask(await site.open(code), id=1, call="tap", argument="x")
+
+
+async def test_large_reply_arrives_in_parts(site, monkeypatch):
+    monkeypatch.setattr(sockets, "PART_CHARS_MAX", 8)
+    socket = await site.open((await site.invite())[0])
+
+    parts = [await ask(socket, id=1, call="tap", argument="x")]
+    while parts[-1]["more"]:
+        parts.append(await next_reply(socket))
+
+    assert 3 == len(parts)
+    assert {"id": 1, "value": 1} == json.loads("".join(each["part"] for each in parts))
+
+
 async def test_sign_in_without_a_gossip_key_lasts_as_long_as_the_first_key(site, tmp_path_factory):
     site.keys = [""]
     (ann, _), (bob, _) = await site.invite(), await site.invite("bob")
