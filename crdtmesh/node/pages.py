@@ -136,6 +136,7 @@ class NodePages:
             if self._revoked is not None:
                 closing.callback(start_task(self._withdraw_url(), name="page url").cancel)
             return
+        json_values.payload_json({})  # imports its modules now, because no file descriptor may be free at a first call
         folder = _folder(config, config.www)
         files, certificate = await asyncio.to_thread(folder.state), config.www_certificate
         release = await asyncio.to_thread(folder.read)

@@ -152,6 +152,16 @@ async def test_revocation_ends_a_grant_from_a_node_that_did_not_know_of_it(site,
         assert "value" in await ask(await site.open(code), id=1, call="tap", argument="x")
 
 
+async def test_internal_error_fails_a_queued_call_as_unknown_and_blocks_no_later_one(site, monkeypatch):
+    socket = await site.open((await site.invite())[0])
+    with monkeypatch.context() as failing:
+        failing.setattr(site.sockets.calls, "_to_json", lambda _: 1 / 0)
+        failed = await ask(socket, id=1, send="tap", argument="x", number=1, operation="1" * 32)
+
+    assert "unknown" == failed["error"]["outcome"]
+    assert {"id": 2, "value": None} == await ask(socket, id=2, send="tap", argument="x", number=2, operation="2" * 32)
+
+
 async def test_large_reply_arrives_in_parts(site, monkeypatch):
     monkeypatch.setattr(sockets, "PART_CHARS_MAX", 8)
     socket = await site.open((await site.invite())[0])
