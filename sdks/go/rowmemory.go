@@ -24,8 +24,19 @@ type reference struct {
 // rememberedContent is what a reference held.
 type rememberedContent struct {
 	target weak.Pointer[byte] // nil once the address may belong to something else
-	row    string             // its system and key; empty if the program has put it into several rows
-	hash   uint64             // 0 if those rows had different contents, so that it always counts as changed
+	row    string             // the system, table and key of the first row that had it
+	hash   uint64             // for that row
+	// The program may put it into any number of further rows, so these have one hash. It is 0 once their contents have
+	// differed, so that it always counts as changed.
+	othersHash uint64
+	hasOthers  bool
+}
+
+func (c rememberedContent) hashFor(row string) uint64 {
+	if row == c.row {
+		return c.hash
+	}
+	return c.othersHash
 }
 
 // rowMemory belongs to the process, because tables are often made for one request.
@@ -35,21 +46,24 @@ var rowMemory = struct {
 	contents map[reference]rememberedContent
 }{seed: maphash.MakeSeed(), contents: map[reference]rememberedContent{}}
 
-// rememberRow records the references of a struct that has been read or written.
-func rememberRow(name string, row any) {
+// rememberRow records the references of a struct that has been read or written. Unless the node is known to have
+// this content, a reference keeps its earlier record, so that a later Save still writes its change.
+func rememberRow(name string, row any, isStored bool) {
 	for holder, value := range referencesIn(reflect.ValueOf(row)) {
 		key, hash := referenceOf(holder), hashOf(value)
 		rowMemory.Lock()
 		content := rowMemory.contents[key]
 		switch {
 		case content.target.Value() == nil:
-			content = rememberedContent{trackReference(key, (*byte)(holder.UnsafePointer())), name, hash}
+			target := trackReference(key, (*byte)(holder.UnsafePointer()))
+			content = rememberedContent{target: target, row: name, hash: hash, othersHash: hash}
+		case !isStored:
 		case content.row == name:
 			content.hash = hash
-		case content.hash == hash:
-			content.row = ""
-		default:
-			content.row, content.hash = "", 0
+		case !content.hasOthers:
+			content.othersHash, content.hasOthers = hash, true
+		case content.othersHash != hash:
+			content.othersHash = 0
 		}
 		if content.target.Value() != nil {
 			rowMemory.contents[key] = content
@@ -75,12 +89,12 @@ func forgetReference(key reference) {
 }
 
 // changedInPlace reports whether a reference in a field's value has changed since a table read or wrote it.
-func changedInPlace(field reflect.Value) bool {
+func changedInPlace(row string, field reflect.Value) bool {
 	for holder, value := range referencesIn(field) {
 		rowMemory.Lock()
 		content := rowMemory.contents[referenceOf(holder)]
 		rowMemory.Unlock()
-		if content.target.Value() != nil && content.hash != hashOf(value) {
+		if content.target.Value() != nil && content.hashFor(row) != hashOf(value) {
 			return true
 		}
 	}

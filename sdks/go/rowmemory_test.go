@@ -120,6 +120,39 @@ func TestSaveWritesAValueOfSeveralRowsToEachOnceItHasChanged(t *testing.T) {
 	}
 }
 
+func TestSaveWritesAChangeOnceIfTheRowHasACopyUnderAnotherKey(t *testing.T) {
+	table, save := savedTable(t)
+	row := newSavedCustomer("c1")
+	archived := row
+	archived.ID = "c1-archived"
+	if _, err := table.InsertMany(t.Context(), []savedCustomer{row, archived}); err != nil {
+		t.Fatal(err)
+	}
+	row.Marks["late"]++
+	for _, expected := range [][]string{{"marks"}, nil} {
+		if found := save(row, row); !slices.Equal(expected, found) {
+			t.Errorf("expected %v, got %v", expected, found)
+		}
+	}
+}
+
+func TestSaveWritesAChangeThatAnInsertionHasNotStored(t *testing.T) {
+	table, save := savedTable(t)
+	cancelled, cancel := context.WithCancel(t.Context())
+	cancel()
+	for rule, ctx := range map[InsertRule]context.Context{KeepExisting: t.Context(), RefuseExisting: cancelled} {
+		row := newSavedCustomer("c1")
+		if _, err := table.Insert(t.Context(), row); err != nil {
+			t.Fatal(err)
+		}
+		row.Marks["late"]++
+		_, _ = table.IfExists(rule).Insert(ctx, row) // it keeps the stored row, or fails
+		if found := save(row, row); !slices.Equal([]string{"marks"}, found) {
+			t.Errorf("%s: expected only marks, got %v", rule, found)
+		}
+	}
+}
+
 func TestRowIsForgottenOnceTheProgramDropsIt(t *testing.T) {
 	count := func() int {
 		rowMemory.Lock()
@@ -127,7 +160,7 @@ func TestRowIsForgottenOnceTheProgramDropsIt(t *testing.T) {
 		return len(rowMemory.contents)
 	}
 	for range 1000 {
-		rememberRow("shop/customers", newSavedCustomer("c1"))
+		rememberRow("shop/customers", newSavedCustomer("c1"), true)
 	}
 	for count() > 500 { // the test's timeout ends this if rows stay
 		runtime.GC()

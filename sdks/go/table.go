@@ -111,10 +111,12 @@ func (t Table[T]) InsertMany(ctx context.Context, rows []T, options ...StateOpti
 		seen[key.key], stored[i] = true, fields
 		updates[i] = t.change(key, "insert", fields, &wire.Data{Kind: &wire.Data_Text{Text: string(t.ifExists)}})
 	}
+	changed, err := t.write(ctx, updates, t.formats.of(stored...), options)
+	isStored := err == nil && (t.ifExists != KeepExisting || changed == len(rows))
 	for i, row := range rows {
-		t.remember(fromData(stored[i][t.rows.key]), row)
+		t.remember(fromData(stored[i][t.rows.key]), row, isStored)
 	}
-	return t.write(ctx, updates, t.formats.of(stored...), options)
+	return changed, err
 }
 
 // Update writes the named fields of a row, and leaves the others alone. It fails if the node has no such row.
@@ -138,24 +140,26 @@ func (t Table[T]) Save(ctx context.Context, row, was T, options ...StateOption) 
 	if err = cmp.Or(err, oldErr); err != nil {
 		return t.invalid(err)
 	}
-	parts := maps.Collect(partsOf(reflect.ValueOf(was)))
+	key, parts := fromData(old[t.rows.key]), maps.Collect(partsOf(reflect.ValueOf(was)))
 	for field, name := range t.rows.storedNames {
-		if identity(changed[name]) == identity(old[name]) && !changedInPlace(parts[field]) {
+		if identity(changed[name]) == identity(old[name]) && !changedInPlace(t.rowName(key), parts[field]) {
 			delete(changed, name)
 		}
 	}
 	if err = t.edit(ctx, old[t.rows.key], changed, options); err == nil {
-		t.remember(fromData(old[t.rows.key]), row)
+		t.remember(key, row, true)
 	}
 	return err
 }
 
 // remember records a struct that is read or written, because it may become the was of a Save.
-func (t Table[T]) remember(key any, row T) {
+func (t Table[T]) remember(key any, row T, isStored bool) {
 	if t.rows.hasReferences {
-		rememberRow(fmt.Sprint(t.name, separator, key), row)
+		rememberRow(t.rowName(key), row, isStored)
 	}
 }
+
+func (t Table[T]) rowName(key any) string { return fmt.Sprint(t.name, separator, key) }
 
 // Get returns the row with a key, or nil.
 func (t Table[T]) Get(ctx context.Context, key any, options ...StateOption) (*T, error) {
@@ -255,7 +259,7 @@ func (t Table[T]) read(entry Entry) (*T, error) {
 	if err != nil {
 		return nil, notApplied("unreadable_answer", "%s, key %.64v: %v", t.name, stored[t.rows.key], err)
 	}
-	t.remember(stored[t.rows.key], row)
+	t.remember(stored[t.rows.key], row, true)
 	return &row, nil
 }
 
