@@ -181,3 +181,43 @@ def test_seconds_compare_as_numbers_with_each_other_and_as_text_with_other_text(
 
     assert [] == warnings
     assert [(count,)] == tables.database.execute(text, parameters).fetchall()
+
+
+@pytest.mark.parametrize(
+    "query",
+    [
+        "SELECT name FROM sale ORDER BY {}, name",
+        "SELECT name FROM sale ORDER BY low, ({})DESC LIMIT 1, 5",
+        "SELECT name, {} AS s FROM sale ORDER BY s DESC, name",
+        "SELECT name, {} FROM sale ORDER BY 2, 1",
+        "SELECT name, {} AS at FROM sale ORDER BY at, name",
+        "SELECT *, {} FROM (SELECT name, low FROM sale) JOIN (SELECT name, at FROM sale) USING (name) ORDER BY 4, 1",
+        "SELECT * FROM (SELECT code, {} s FROM sale) ORDER BY 2, 1",
+        "SELECT t.* FROM (SELECT code, {} s FROM sale) t ORDER BY 1, 2",
+        "SELECT {} FROM sale UNION SELECT NULL ORDER BY 1",
+        "SELECT {0} s FROM sale UNION ALL SELECT {0} FROM sale ORDER BY s",
+        "SELECT min({0}), max({0})FROM sale",
+        "SELECT max(DISTINCT {}) FROM sale",
+        "SELECT code, max({}) FILTER (WHERE low) AS s FROM sale WHERE name < '07' GROUP BY name ORDER BY s, code",
+        "SELECT min({0}, (SELECT max({0}) FROM sale)) FROM sale",
+        "SELECT max(s) AS s FROM (SELECT {} AS s FROM sale)",
+        "SELECT min(t.s) FROM (SELECT {} AS s FROM sale) t",
+        "SELECT max(at) FROM (SELECT {} AS at FROM sale)",
+        "SELECT name, rank() OVER (ORDER BY {} ROWS CURRENT ROW) FROM sale ORDER BY name",
+        "SELECT name FROM sale ORDER BY CASE WHEN low > 2 THEN {} ELSE NULL END, name",
+        "SELECT name FROM sale ORDER BY coalesce(iif(low > 2, {}, NULL), 0), name",
+        "SELECT code, {} FROM sale ORDER BY 1, name",
+    ],
+)
+def test_seconds_are_ordered_as_numbers(tables, query):
+    def texts(rows):
+        return [[*map(str, row)] for row in rows]
+
+    written, explicit = query.format("strftime('%s', at)"), query.format("unixepoch(at)")
+    database = tables.database
+
+    text, _ = queries.prepare(tables, written)
+
+    assert texts(database.execute(explicit)) == texts(database.execute(text))
+    names = [name for name, *_ in database.execute(written).description]
+    assert names == [without_annotations(name) for name, *_ in database.execute(text).description]

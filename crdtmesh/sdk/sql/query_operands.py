@@ -15,6 +15,7 @@ ARITHMETIC: Final = frozenset({"+", "-", "*", "/", "%", "&", "|", "<<", ">>"})
 _OPERATORS: Final = ARITHMETIC | {"->", "->>"}
 _SIGNS: Final = frozenset({"+", "-", "~"})
 _BEFORE_OPERAND: Final = (BOUNDARIES - COMPARISONS - {"is", "in", "like", "as"}) | {"(", "case", "all"}
+_AFTER_ORDER_TERM: Final = frozenset({"", ";", ",", ")", "asc", "desc", "nulls", "limit", "rows", "range", "groups"})
 _QUERIES: Final = frozenset({"select", "with", "values"})
 _TERM: Final = re.compile(r"""[\w'"`\[?:@$.]|-[\d.]""")
 
@@ -75,6 +76,22 @@ class Operands:
                     opening += 1
                 for columns in self.results(Span(opening, self._closing.get(opening, opening))):
                     yield from zip((words.name(name.last) for name in names), columns, strict=False)
+
+    def order_terms(self) -> Iterator[tuple[Span, list[list[Span]]]]:
+        """Yields each term of an `ORDER BY` that is one operand, with the result columns of its query's `SELECT`s."""
+        words = self._words
+        for at in range(len(words.all)):
+            if (words[at], words[at + 1]) != ("order", "by"):
+                continue
+            around = (group for group in self.groups() if group.first < at < group.last)
+            opening, end = next(around, Span(-1, len(words.all)))
+            selects = self.selects(opening + 1, at)
+            for before in self._positions(at + 1, end):
+                if words[before] == "limit":
+                    break
+                term = self.operand_at(before + 1) if words[before] in ("by", ",") else None
+                if term is not None and words[term.last + 1] in _AFTER_ORDER_TERM:
+                    yield term, selects
 
     def operand_at(self, first: int) -> Span | None:
         """Returns the operand that begins at a position, up to the first operator that binds less tightly."""

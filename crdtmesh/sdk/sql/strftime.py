@@ -4,15 +4,16 @@ One rule applies: an operand that comes from `strftime` is converted where it is
 else. The operand is wrapped in a function, which has no affinity and no collation that could reach other expressions.
 If the query does not show whether the other operand is a number, the function gets a copy of it, and decides by row.
 
-Two results of `strftime('%s')` are numbers to each other, because Unix seconds vary in length.
+Two results of `strftime('%s')` are numbers to each other, also in an order, because Unix seconds vary in length.
 """
 
 import enum
 import re
 import sqlite3
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
 
+from crdtmesh.common.sqlite_collations import SECONDS_COLLATION
 from crdtmesh.common.state_formats import NUMBER
 from crdtmesh.sdk.sql.query_operands import ARITHMETIC, Comparison, Operands, Span
 from crdtmesh.sdk.sql.query_words import Words
@@ -26,7 +27,7 @@ _FUNCTION: Final = "crdtmesh_comparable"
 _OPENING: Final = f"({_FUNCTION}("
 _CLOSING: Final = "/*crdtmesh with*/, {others} /*crdtmesh end*/))"
 
-ANNOTATIONS: Final = rf"{re.escape(_OPENING)}|/\*crdtmesh with\*/(?s:.*?)/\*crdtmesh end\*/\)\)"
+ANNOTATIONS: Final = rf" {SECONDS_COLLATION} ?|{re.escape(_OPENING)}|/\*crdtmesh with\*/(?s:.*?)/\*crdtmesh end\*/\)\)"
 """A regular expression for what a `Rewriting` adds."""
 
 _NUMERIC_FORMAT: Final = re.compile(r"(?:%[deGgHIjklMmSsUuVWwY]|\d)+(?:\.(?:%[dHjMmSY]|\d)+)?|(?:%[HM])*%f|%J")
@@ -35,7 +36,9 @@ _NUMERIC_FUNCTIONS: Final = frozenset(
     {"abs", "avg", "count", "instr", "julianday", "length", "round", "sum", "total", "unixepoch"}
 )
 # The functions that return one of their arguments.
-_CHOOSING_FUNCTIONS: Final = frozenset({"coalesce", "ifnull", "max", "min"})
+_CHOOSING_FUNCTIONS: Final = frozenset(
+    {"coalesce", "first_value", "ifnull", "lag", "last_value", "lead", "max", "min", "nth_value"}
+)
 _TEXT_TYPE: Final = re.compile("char|clob|text|blob")
 
 # SQLite passes at most 127 arguments to a function.
@@ -111,6 +114,8 @@ class Rewriting:
             else:
                 self._annotate(comparison)
         self._check_implicit_comparisons()
+        for last in {span.last for span in self._ordered_seconds()}:
+            self.after[last] = f"{self.after.get(last, '')} {SECONDS_COLLATION} "
 
     def _annotate(self, comparison: Comparison) -> None:
         operand, others = comparison.operand, comparison.others
@@ -162,6 +167,22 @@ class Rewriting:
             aliases = {name for name, span in self._operands.definitions() if self._kind(span) is _Kind.DIGITS}
             _refuse_if(any(self._names[name] is _Kind.DERIVED for name in aliases), UNSUPPORTED)
 
+    def _ordered_seconds(self) -> Iterator[Span]:
+        """Yields the expressions whose collation decides how `ORDER BY`, `min` or `max` orders Unix seconds."""
+        words, operands = self._words, self._operands
+        for at, word in enumerate(words.all):
+            if word in ("min", "max") and self._is_seconds(Span(at, closing := words.closing(at + 1))):
+                yield from operands.items(Span(at + 1, closing))[:1]
+        for term, selects in operands.order_terms():
+            if term.first < term.last or not words[term.first].isdecimal():
+                yield from filter(self._is_seconds, [term])
+            elif any(words[each.last] == "*" for columns in selects for each in columns[: int(words[term.first])]):
+                # The query does not show which column has this position.
+                columns = [*(each for columns in selects for each in columns), *dict(operands.definitions()).values()]
+                yield from filter(self._is_seconds, columns)
+            elif self._are_seconds([each for columns in selects for each in columns[int(words[term.first]) - 1 :][:1]]):
+                yield term
+
     def _wrap(self, span: Span, copies: list[str]) -> None:
         if span not in self._wrapped:
             self._wrapped.add(span)
@@ -202,27 +223,35 @@ class Rewriting:
     def _find_aliases_of_seconds(self) -> None:
         """Finds the aliases that are Unix seconds in all of their definitions."""
         definitions = list(self._operands.definitions())
-        while True:  # an alias may use another one that is defined after it
-            others = {name for name, span in definitions if not self._is_seconds(span)}
-            found = {name for name, _ in definitions} - others
-            if found == self._aliases_of_seconds:
-                return
-            self._aliases_of_seconds = found
+        aliases = self._aliases_of_seconds
+        # An alias may use one that is defined after it, or its own name, as in `max(s) AS s`.
+        while found := {name for name, span in definitions if name not in aliases and self._is_seconds(span)}:
+            aliases |= found
+        while others := {name for name, span in definitions if name in aliases and not self._is_seconds(span)}:
+            aliases -= others
 
     def _is_seconds(self, span: Span, depth: int = 0) -> bool:
         """Whether all text that an expression yields is an unchanged result of `strftime('%s')`."""
         words, operands = self._words, self._operands
-        first, last = span = operands.bare(span)
-        is_call = words[first + 1] == "(" and words.closing(first + 1) == last
+        first, last = span = operands.bare(Span(span.first + (words[span.first] == "distinct"), span.last))
+        is_call = words[first + 1] == "(" and operands.end_of_call(words.closing(first + 1)) == last
         if results := operands.results(span):
             choices = [column for columns in results for column in columns]
-        elif is_call and words[first] in _CHOOSING_FUNCTIONS:
-            choices = [each for each in operands.items(Span(first + 1, last)) if self._kind(each) is not _Kind.NUMBER]
+        elif words[first] == "case" and operands.end_of_term(first) == last and words[last] == "end":
+            choices = operands.branches(span)
+        elif is_call and words[first] in (*_CHOOSING_FUNCTIONS, "iif", "nullif"):
+            choices = operands.items(Span(first + 1, words.closing(first + 1)))
+            choices = choices[1:] if words[first] == "iif" else choices[:1] if words[first] == "nullif" else choices
         elif is_call:
             return self._format_at(first) == "%s"
         else:
             return words.start(last) == first and words.name(last) in self._aliases_of_seconds
-        return bool(choices) and depth < _DEPTH_MAX and all(self._is_seconds(each, depth + 1) for each in choices)
+        return depth < _DEPTH_MAX and self._are_seconds(choices, depth + 1)
+
+    def _are_seconds(self, choices: list[Span], depth: int = 0) -> bool:
+        """Whether some of these expressions yield Unix seconds, and the others are numbers or NULL."""
+        texts = [each for each in choices if self._kind(each) is not _Kind.NUMBER and self._words[each.first] != "null"]
+        return bool(texts) and all(self._is_seconds(each, depth) for each in texts)
 
     def _format_at(self, at: int) -> str | None:
         """Returns the format of the function call at this position, if it is `strftime` with a known one."""
