@@ -24,7 +24,7 @@ def is_decimal(text: str) -> bool:
 
 
 def exact_number(text: str) -> float | str:
-    """Parses a JSON number in a condition. One that a float would round stays text, which a decimal field compares."""
+    """Parses a JSON number in a condition on a decimal field. One that a float would round stays text."""
     number = float(text)
     return text if is_decimal(text) and Decimal(text) != Decimal(repr(number)) else number
 

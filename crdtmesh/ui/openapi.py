@@ -373,7 +373,7 @@ def _tables() -> dict[str, Schema]:
     follow["responses"]["200"]["content"] = {"text/event-stream": {"schema": _TEXT}}
     for operation in (select, follow):
         operation["parameters"][queries.index("limit")]["schema"] = {**_INTEGER, "minimum": 0}
-    tables = _object(tables=_list(_object(name=_TEXT, rows=_INTEGER, key_field=_TEXT)))
+    tables = _object(tables=_list(_object(name=_TEXT, rows=_INTEGER, key_field=_TEXT, formats={"type": "object"})))
     return {
         "tables/{system}": _get("The tables that have rows, with their sizes", tables),
         "tables/{system}/{name}": {"get": select},

@@ -7,12 +7,13 @@ from typing import Any, Final
 
 from crdtmesh.common.formatted_text import exact_number
 from crdtmesh.common.json_depth import is_too_deep
+from crdtmesh.common.row_schemas import formats_in
 from crdtmesh.common.tagged_json import untagged
 from crdtmesh.edge.http_api.keepalives import HEARTBEAT
 from crdtmesh.edge.http_api.request import Reply
 from crdtmesh.edge.http_api.routes import Unusable
 from crdtmesh.sdk.entries.selections import Selection, select_request
-from crdtmesh.sdk.entries.sizes import tables_of
+from crdtmesh.sdk.entries.sizes import declarations_of, tables_of
 from crdtmesh.ui.feed import Source
 from crdtmesh.ui.inputs import Inputs
 from crdtmesh.ui.streams import EVENT_FIELDS, events
@@ -39,11 +40,21 @@ class TableRoutes:
             f"{PATH}/follow": {"GET": ("crdtmesh.v1.State/AwaitSelect", self._follow)},
         }
 
-    def _selection(self, names: tuple[str, str], request: Inputs) -> Selection:
+    async def _conditions(self, system: str, name: str, request: Inputs) -> list[tuple[str, str, Any]]:
+        """Returns the conditions of a request. Only on a decimal field does a number keep more digits than a float."""
+        texts = request.repeated("where")
+        rounded = [each for text in texts for each in conditions_in(text, float)]
+        exact = [each for text in texts for each in conditions_in(text)]
+        if exact == rounded:
+            return rounded
+        formats = formats_in((await declarations_of(self._source_of(request).unary, system)).get(name, {}))
+        return [one if formats.get(one[0]) == "decimal" else other for one, other in zip(exact, rounded, strict=True)]
+
+    async def _selection(self, names: tuple[str, str], request: Inputs) -> Selection:
         query = request.query
         if query.get("count", "true") != "true":
             raise Unusable(400, "count: expected true, or no such parameter")
-        conditions = [each for text in request.repeated("where") for each in conditions_in(text)]
+        conditions = await self._conditions(*names, request)
         limit = whole_number(query, "limit") if "limit" in query else None
         message = select_request(names, conditions, request.repeated("order"), limit)
         message.only_count, message.page_token = "count" in query, query.get("page_token", "")
@@ -51,17 +62,19 @@ class TableRoutes:
         return Selection(self._source_of(request).unary, message, read=query.get("read"))
 
     async def _list(self, system: str, request: Inputs) -> Reply:
-        tables = await tables_of(self._source_of(request).unary, system)
+        unary = self._source_of(request).unary
+        tables, declared = await tables_of(unary, system), await declarations_of(unary, system)
+        tables = [each | {"formats": formats_in(declared.get(each["name"], {}))} for each in tables]
         return Reply(200, _JSON, json.dumps({"tables": tables}).encode())
 
     async def _select(self, system: str, name: str, request: Inputs) -> Reply:
-        page = await self._selection((system, name), request).page()
+        page = await (await self._selection((system, name), request)).page()
         if "count" in request.query:
             return Reply(200, _JSON, _result(page).encode())
         return Reply(200, _JSON, f'{{"rows":{page.rows},"next_page_token":"{page.next_page_token}"}}'.encode())
 
     async def _follow(self, system: str, name: str, request: Inputs) -> Reply:
-        selection = self._selection((system, name), request)
+        selection = await self._selection((system, name), request)
         async with contextlib.aclosing(selection.results()) as results:  # lets a refusal have its status
             first = await anext(results)
         if request.method == "HEAD":
@@ -69,10 +82,10 @@ class TableRoutes:
         return Reply(200, EVENT_FIELDS, b"", _events(selection, first, request.headers.get("Last-Event-ID", "")))
 
 
-def conditions_in(text: str) -> list[tuple[str, str, Any]]:
+def conditions_in(text: str, parse_float: Callable[[str], Any] = exact_number) -> list[tuple[str, str, Any]]:
     """Parses the parameter `where`. Raises `ValueError` if it is no list of conditions."""
     try:
-        found = json.loads(text, parse_float=exact_number)
+        found = json.loads(text, parse_float=parse_float)
     except ValueError, RecursionError:
         found = None
     if isinstance(found, list) and not is_too_deep(found):

@@ -112,6 +112,22 @@ test("a table is sorted, filtered, paged, followed and edited", async (t) => {
   assert.deepEqual(page.faults, []);
 });
 
+test("an empty decimal or time is null, and empty text stays text", async (t) => {
+  const row = { id: 1, price: "9.50", at: "2030-01-31T08:00:00Z", code: "10115", tip: null };
+  const formats = { price: "decimal", at: "time", tip: "decimal" };
+  await post("state/inn?parent=bills", { formats, updates: [{ key: "1", type: "Row", operations: [{ name: "insert", arguments: [row] }] }] });
+  const page = await open(t, browser, `${address}#state?system=inn`);
+  await press(page, "bills 1 row");
+  await press(page, "1");
+  for (const [name, text] of Object.entries({ price: "", at: " ", code: "", tip: "0.10" })) {
+    await page.locator(".row-form").getByLabel(name, { exact: true }).fill(text);
+  }
+  await press(page, "Save");
+  await page.getByText("Saved.").waitFor();
+  assert.deepEqual(JSON.parse(await get("tables/inn/bills?key=1")).rows, [{ id: 1, price: null, at: null, code: "", tip: "0.10" }]);
+  assert.deepEqual(page.faults, []);
+});
+
 test("a stream is listed, and its latest records are followed", async (t) => {
   await post("streams/farm/soil", { records: Array.from({ length: 6 }, (_, at) => ({ key: "north", value: { moisture: 31.5 - at } })) });
   const page = await open(t, browser, `${address}#state?system=farm`);

@@ -8,10 +8,9 @@ from crdtmesh.cli.support.client import client_command, fail, split_name
 from crdtmesh.cli.support.padded_columns import echo, echo_table
 from crdtmesh.errors import ConfigError
 lazy from crdtmesh.common.row_schemas import Schema, formats_in
-lazy from crdtmesh.crdts.maps.row import ROW_TYPE
 lazy from crdtmesh.sdk.client.client import Client
 lazy from crdtmesh.sdk.entries.many_updates import table_formats, update_many
-lazy from crdtmesh.wire.gen.crdtmesh.v1.actors_pb2 import ListActorsRequest
+lazy from crdtmesh.sdk.entries.sizes import declarations_of
 
 
 @click.command(name="formats")
@@ -60,6 +59,4 @@ async def show_formats(client: Client, *, output: str, name: str, changes: tuple
 
 async def declared_schemas(client: Client, system: str, table: str) -> dict[str, Schema]:
     """Returns the stored schema of each declared field of a table."""
-    found = await client.unary("Actors.List", ListActorsRequest(system=system, no_wait=True))
-    texts = [each.state_formats[0] for each in found.stored if (each.id.name, each.state_type) == (table, ROW_TYPE)]
-    return json.loads(texts[0])["schema"]["properties"] if texts else {}
+    return (await declarations_of(client.unary, system)).get(table, {})

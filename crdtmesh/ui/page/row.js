@@ -23,9 +23,11 @@ function kindOf(value) {
   return { string: "text", boolean: "true or false" }[typeof value] ?? (Array.isArray(value) ? "a JSON list" : "a JSON object");
 }
 
-/** Returns what was typed as a value of the same type as `example`, or throws. Except in text, nothing means null. */
-export function valueFrom(name, text, example) {
+/** Returns what was typed as a value of the same type as `example`, or throws. Except in plain text, nothing means null. */
+export function valueFrom(name, text, example, format) {
   const kind = kindOf(example);
+  // A decimal or a time is stored as text, but no reader of its type takes empty text.
+  if (["decimal", "time"].includes(format) && ["text", ""].includes(kind)) return text.trim() || null;
   if (kind === "text") return text;
   if (!text.trim()) return null;
   let value = text;
@@ -52,7 +54,7 @@ function useRow({ node, system, table, rowKey, sign, saves }, report) {
 }
 
 /** Without `rowKey`, it creates a row. `columns` maps each known field to an example of its values. */
-export function RowForm({ node, system, table, rowKey, keyField, columns, sign, close }) {
+export function RowForm({ node, system, table, rowKey, keyField, formats, columns, sign, close }) {
   const [message, report] = useState(null);
   const [saves, countSave] = useState(0); // the row may be on another page, whose changes give no sign
   const row = useRow({ node, system, table, rowKey, sign, saves }, report);
@@ -73,7 +75,7 @@ export function RowForm({ node, system, table, rowKey, keyField, columns, sign, 
     }
   };
   const write = (key, operation, ...values) => updateEntry({ system, key: `${table}\x1f${key}`, type: "Row" }, node, operation, values);
-  const fieldsOf = (chosen) => Object.fromEntries(chosen.map((name) => [name, valueFrom(name, edits.get(name) ?? "", exampleOf(name))]));
+  const fieldsOf = (chosen) => Object.fromEntries(chosen.map((name) => [name, valueFrom(name, edits.get(name) ?? "", exampleOf(name), fieldOf(formats, name))]));
   const insert = guarded(async () => {
     const fields = fieldsOf(names.filter((name) => !hasTag(exampleOf(name))));
     if (isFloat(fields[keyField])) throw new Error(`${keyField}: a key is text or an integer`);

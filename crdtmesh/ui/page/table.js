@@ -76,7 +76,7 @@ function Cells({ columns, rows, keyField, order, chosen, isStale, go }) {
 /** The URL has the operand as JSON, so that it means the same before any row has shown the field's type. */
 const whereOf = ({ field, is = "=", value = '""' }) => field && `[[${stringify(field)},${stringify(is)},${value}]]`;
 
-function Page({ node, place, name, keyField, total, poll, children }) {
+function Page({ node, place, name, keyField, formats, total, poll, children }) {
   const { order, field, is, value, from, row } = route().parameters;
   const go = (changed) => select("state", { ...route().parameters, ...changed });
   const path = `tables/${enc(place.system)}/${enc(name)}`;
@@ -104,7 +104,7 @@ function Page({ node, place, name, keyField, total, poll, children }) {
   const problem = mistake || live.problem;
   const range = rows.length ? `Rows ${counted(offset + 1)} to ${counted(offset + rows.length)}` : offset ? "No further rows." : field ? "No row matches." : `${node} has no rows of this table.`;
   return html`<div class=${row || isAdding ? "sheets both" : "sheets"}>
-    ${(row || isAdding) && html`<${RowForm} key=${row} node=${node} system=${place.system} table=${name} rowKey=${row} keyField=${keyField} columns=${columns} sign=${live.value} close=${close} />`}
+    ${(row || isAdding) && html`<${RowForm} key=${row} node=${node} system=${place.system} table=${name} rowKey=${row} keyField=${keyField} formats=${formats} columns=${columns} sign=${live.value} close=${close} />`}
     <section class="card entry sheet" aria-label=${`Table ${name}`}>
       <${Heading} place=${place} name=${name} size=${total && amount(total, "row")}>${children}
         ${keyField && html`<button class="main" onClick=${() => (add(true), go({ row: "" }))}>Add a row</button>`}</${Heading}>
@@ -118,8 +118,8 @@ function Page({ node, place, name, keyField, total, poll, children }) {
 
 export function Table({ collections, ...rest }) {
   const found = collections.tables.find((each) => each.name === rest.name);
-  const keyField = useRef(""); // it stays known when the last row is deleted
-  keyField.current = found?.key_field ?? keyField.current;
+  const known = useRef({ key_field: "", formats: {} }); // they stay known when the last row is deleted
+  known.current = found ?? known.current;
   if (!collections.isLoaded) return html`<p class="wait">${collections.problem ?? "Loading…"}</p>`;
-  return html`<${Page} ...${rest} keyField=${keyField.current} total=${found?.rows} poll=${collections.poll} />`;
+  return html`<${Page} ...${rest} keyField=${known.current.key_field} formats=${known.current.formats} total=${found?.rows} poll=${collections.poll} />`;
 }

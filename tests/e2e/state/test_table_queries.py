@@ -110,6 +110,20 @@ async def test_commands_list_only_what_has_rows_or_records(node):
     assert [["inn/till", "2"]] == [line.split()[:2] for line in streams.out.splitlines() if line.startswith("inn/")]
 
 
+@pytest.mark.long
+@pytest.mark.parametrize(("field", "number"), [("weight", 1), ("price", 2)])
+async def test_number_with_many_digits_is_rounded_unless_its_field_is_a_decimal(node, http, client, field, number):
+    digits = "0.10000000000000001"  # the float 0.1, as C prints it
+    rows = [{"id": 1, "weight": 0.1, "price": "0.1"}, {"id": 2, "weight": 0.2, "price": digits}]
+    await client.table("lab", "samples", formats={"price": "decimal"}).insert_many(rows)
+
+    exported = await crdtmesh("table", "export", "lab/samples", "--where", field, "=", digits, endpoint=node.grpc)
+    async with http.get("tables/lab/samples", params={"where": f'[["{field}", "=", {digits}]]'}) as response:
+        selected = (await response.json())["rows"]
+
+    assert [rows[number - 1]] == selected == [*map(json.loads, exported.out.splitlines())]
+
+
 async def test_export_filters_orders_and_limits(node):
     options = ("--where", "price", ">", "1", "--order", "-number", "--limit", "2")
     exported = await crdtmesh("table", "export", "inn/lines", *options, endpoint=node.grpc)

@@ -190,5 +190,5 @@ def test_update_takes_a_value_that_only_its_model_can_serialize(name, value, sto
     ("text", "value"), [("1.000000000000000001", "1.000000000000000001"), ("0.10", 0.1), ("2e3", 2_000.0)]
 )
 def test_number_in_a_command_or_a_url_keeps_its_digits(text, value):
-    assert value == _operand(text)
+    assert value == _operand(text, "decimal")
     assert [("price", "=", value)] == conditions_in(f'[["price", "=", {text}]]')
