@@ -107,16 +107,27 @@ func Call[T any](ctx context.Context, actor Actor, action string, argument any, 
 var ErrResultMissing = errors.New("an earlier attempt was applied, but its result was not stored " +
 	"(the limit is 8192 bytes); read it with another call")
 
-// missingResult returns the error of a retry whose result is not stored, or nil if the caller takes no result.
-func missingResult(action string, result any) error {
+// isDiscarded reports whether the caller takes no result.
+func isDiscarded(result any) bool {
 	switch result.(type) {
 	case *struct{}, *None:
+		return true
+	}
+	return false
+}
+
+// missingResult returns the error of a retry whose result is not stored, or nil if the caller takes no result.
+func missingResult(action string, result any) error {
+	if isDiscarded(result) {
 		return nil
 	}
 	return fmt.Errorf("%s: %w", action, ErrResultMissing)
 }
 
 func decodeResult(action, typeURL string, payload []byte, result any) error {
+	if isDiscarded(result) {
+		return nil
+	}
 	decode := decodePayload
 	if typeURL == stateType {
 		decode = decodeState

@@ -51,10 +51,10 @@ class Desk:
     async def twice(self, ctx: Context, size: int) -> bool:
         async with Client(sys.argv[1]) as client:
             first = await client.invoke("s", "till", "long", size, operation_id=str(size))
+            await client.invoke("s", "till", "long", size, operation_id=str(size), returns=None)
             try:
                 assert first == await client.invoke("s", "till", "long", size, operation_id=str(size))
             except UnreadableAnswer:
-                await client.invoke("s", "till", "long", size, operation_id=str(size), returns=None)
                 return False
         return True
 
@@ -92,10 +92,12 @@ func main() {
 	desk.Handle("twice", func(ctx context.Context, _ *crdtmesh.None, size int) (bool, error) {
 		id := crdtmesh.WithOperationID(fmt.Sprint(size))
 		first, _ := crdtmesh.Call[string](ctx, target, "long", size, id)
+		if _, err := crdtmesh.Call[struct{}](ctx, target, "long", size, id); err != nil {
+			return false, err
+		}
 		second, err := crdtmesh.Call[any](ctx, target, "long", size, id)
 		if errors.Is(err, crdtmesh.ErrResultMissing) && !crdtmesh.MayHaveHappened(err) {
-			_, err = crdtmesh.Call[struct{}](ctx, target, "long", size, id)
-			return false, err
+			return false, nil
 		}
 		if err == nil && first != second {
 			panic("a retry returned another result without an error")

@@ -78,13 +78,13 @@ def _class_check(kind: Any) -> Check:
 def answer_as(
     type_url: str, payload: bytes, kind: TypeForm[AnswerT], action: str, *, may_repeat: bool = False
 ) -> AnswerT:
-    """Decodes the result of a call, and converts it to `kind` unless that is `Any`.
+    """Decodes the result of a call, and converts it to `kind` unless that is `Any`. The kind None discards it.
 
     `may_repeat` is for calls with an operation id (idempotency key), whose empty reply is None regardless of `kind`.
     """
+    if kind is None or kind is type(None):
+        return cast("AnswerT", None)
     if type_url == MISSING_RESULT:
-        if kind in (None, type(None)):
-            return cast("AnswerT", None)
         # It is no `CallError`, after which a program would retry until its id has expired, and then write twice.
         raise payloads.UnreadableAnswer(
             f"{action}: an earlier attempt was applied, but its result was not stored "
