@@ -106,7 +106,7 @@ func (t Table[T]) InsertMany(ctx context.Context, rows []T, options ...StateOpti
 			return 0, err
 		}
 		if seen[key.key] {
-			return 0, t.invalid(fmt.Errorf("two rows have the key %.64v", fromData(fields[t.rows.key])))
+			return 0, t.invalid(fmt.Errorf("two rows have the key %.64s", fmt.Sprint(fromData(fields[t.rows.key]))))
 		}
 		seen[key.key], stored[i] = true, fields
 		updates[i] = t.change(key, "insert", fields, &wire.Data{Kind: &wire.Data_Text{Text: string(t.ifExists)}})
@@ -257,7 +257,7 @@ func (t Table[T]) read(entry Entry) (*T, error) {
 		row, err = As[T](fields)
 	}
 	if err != nil {
-		return nil, notApplied("unreadable_answer", "%s, key %.64v: %v", t.name, stored[t.rows.key], err)
+		return nil, notApplied("unreadable_answer", "%s, key %.64s: %v", t.name, fmt.Sprint(stored[t.rows.key]), err)
 	}
 	t.remember(stored[t.rows.key], row, true)
 	return &row, nil
