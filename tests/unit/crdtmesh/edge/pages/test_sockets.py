@@ -162,6 +162,17 @@ async def test_internal_error_fails_a_queued_call_as_unknown_and_blocks_no_later
     assert {"id": 2, "value": None} == await ask(socket, id=2, send="tap", argument="x", number=2, operation="2" * 32)
 
 
+@pytest.mark.parametrize(("kind", "name"), [("call", "tap"), ("watch", "idle")])
+async def test_internal_error_is_reported_to_a_call_or_a_watch(site, kind, name, monkeypatch):
+    socket = await site.open((await site.invite())[0])
+    monkeypatch.setattr(site.sockets.calls, "_to_json", lambda _: 1 / 0)
+
+    async with asyncio.timeout(30):
+        failed = await ask(socket, id=1, argument="x" if kind == "call" else None, **{kind: name})
+
+    assert "the node has had an internal error" == failed["error"]["message"]
+
+
 async def test_large_reply_arrives_in_parts(site, monkeypatch):
     monkeypatch.setattr(sockets, "PART_CHARS_MAX", 8)
     socket = await site.open((await site.invite())[0])
