@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { once } from "node:events";
-import { readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { connect } from "node:net";
 import { join } from "node:path";
 import { after, test } from "node:test";
@@ -80,6 +80,18 @@ test("a new release reaches an open page after an interrupted update", async () 
   const next = await phone.open(bar.url, page.context());
   await next.until(() => globalThis.state);
   assert.deepEqual(await next.evaluate(() => [version, state.update]), [2, false]);
+  await page.context().close();
+});
+
+test("the address of a folder opens from the cache", async () => {
+  mkdirSync(join(WWW, "sub"));
+  writeFileSync(join(WWW, "sub/index.html"), "<title>sub</title>");
+  await until(async () => (await fetch(`${bar.url}/sub/`)).ok);
+  const page = await phone.signIn(await inn.invite(bar, "ann"));
+  await cached(page);
+
+  const isCached = (path) => fetch(path, { cache: "only-if-cached", mode: "same-origin" }).then(({ ok }) => ok, () => false);
+  for (const path of ["/", "/sub/"]) assert.ok(await page.evaluate(isCached, path), path);
   await page.context().close();
 });
 
