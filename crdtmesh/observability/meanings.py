@@ -222,7 +222,8 @@ voters.not_changed
   > The node retries. If that fails, look for `storage.failed`.
 
 state.not_handed_over
-    The node stopped with writes that no other member is known to have. `events` is their number.
+    The node stopped with writes that no other member is known to have. `events` is their number. A node that keeps
+    its store warns only while a member is dead.
   > Keep its data, and start it again where it reaches a member. If its storage was ephemeral, check what is missing.
 
 controller.no_definitions
