@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import sqlite3
 import time
 from collections.abc import Iterable, Sequence
@@ -10,6 +11,7 @@ from typing import Any, Final
 from google.protobuf.descriptor_pool import DescriptorPool
 from google.protobuf.message_factory import GetMessageClass
 
+from crdtmesh.common import sqlite_strftime
 from crdtmesh.common.sqlite_values import only_reads
 from crdtmesh.edge.views.cells import cell_of, native_type, set_field
 from crdtmesh.edge.views.schema import (
@@ -58,6 +60,7 @@ class Database:
         self._connection = connection = sqlite3.connect(":memory:", isolation_level=None, cached_statements=1_024)
         connection.execute("PRAGMA temp_store = MEMORY")  # the node's store may be encrypted, so no row goes to a file
         connection.setlimit(sqlite3.SQLITE_LIMIT_LENGTH, _VALUE_BYTES_MAX)
+        sqlite_strftime.add_comparable_function(connection)
         self._tables = {spec.actor: ProjectionTable(connection, self._pool, spec) for spec in tables}
         self._views = {(view.actor, view.action): view for view in views}
         self._mappings: dict[str, list[tuple[int, Any, str, type | None]]] = {}
@@ -128,7 +131,8 @@ class Database:
         bound |= {LIMIT_PARAMETER: size, OFFSET_PARAMETER: (page[0] - 1) * size}
         self._deadline_s, cursor = deadline_s, self._connection.cursor()
         try:
-            return self._response(view, GetMessageClass(method.output_type)(), cursor.execute(view.sql, bound))
+            cursor.execute(sqlite_strftime.rewritten(view.sql, bound), bound)
+            return self._response(view, GetMessageClass(method.output_type)(), cursor)
         except sqlite3.DataError, MemoryError:
             raise QueryFailed("LIMIT_REACHED", f"the query of {view.action} needs too much memory") from None
         except sqlite3.Error as error:
@@ -170,7 +174,7 @@ class Database:
             fields = {each.json_name.lower(): each for each in kind.fields}
             fields |= {each.name.lower(): each for each in kind.fields}
             fields |= {snake_case(each.name): each for each in kind.fields}
-            names = [column[0].lower() for column in cursor.description]
+            names = [re.sub(sqlite_strftime.ANNOTATIONS, "", column[0]).lower() for column in cursor.description]
             found = [(index, fields[name]) for index, name in enumerate(names) if name in fields]
             self._mappings[view.method] = [(index, field, field.name, native_type(field)) for index, field in found]
         return self._mappings[view.method]

@@ -11,11 +11,11 @@ from collections.abc import Collection
 from decimal import Decimal
 from typing import Final
 
+from crdtmesh.common import sqlite_strftime
 from crdtmesh.common.sqlite_collations import DECIMAL_COLLATION, TIME_COLLATION
+from crdtmesh.common.sqlite_words import Parameters, Words
 from crdtmesh.common.state_formats import DECIMAL, NUMBER
-from crdtmesh.sdk.sql import strftime
 from crdtmesh.sdk.sql.query_times import time_ends
-from crdtmesh.sdk.sql.query_words import Parameters, Words
 from crdtmesh.sdk.sql.sql_table import SqlTable
 
 _PASSING_FUNCTIONS: Final = frozenset({"min", "max", "coalesce", "ifnull"})
@@ -23,7 +23,7 @@ _PASSING_FUNCTIONS: Final = frozenset({"min", "max", "coalesce", "ifnull"})
 # A cast to this type has numeric affinity, so a comparison converts the other operand to a number.
 _ANNOTATIONS: Final = re.compile(
     rf"CAST\(([^\s(]+) AS crdtmesh_number\)| {DECIMAL_COLLATION}| {TIME_COLLATION}| \* 1/\*crdtmesh\*/"
-    rf"|{strftime.ANNOTATIONS}"
+    rf"|{sqlite_strftime.ANNOTATIONS}"
 )
 # A column of `json_each`. Without the collation, SQLite would leave out its table and its quotes.
 _ELEMENT: Final = re.compile(rf'(?:(?:\w+|"[^"]*")\.)?["`[]?(value|atom)["`\]]? {TIME_COLLATION}', re.IGNORECASE)
@@ -34,7 +34,7 @@ def by_value(
     words: Words,
     tables: Collection[SqlTable],
     parameters: Parameters,
-    formatted: strftime.Rewriting,
+    formatted: sqlite_strftime.Rewriting,
     *,
     has_numeric_decimals: bool,
 ) -> str:

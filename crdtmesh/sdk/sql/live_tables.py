@@ -9,11 +9,11 @@ from functools import partial
 from typing import Any, Final, NamedTuple, TypeVar
 
 from crdtmesh.common.sqlite_values import distinct, only_reads, quoted
+from crdtmesh.common.sqlite_words import Parameters
 from crdtmesh.common.state_formats import StateFormat
 from crdtmesh.sdk.sql.comparisons import without_annotations
 from crdtmesh.sdk.sql.declared_actors import DeclaredActor
 from crdtmesh.sdk.sql.queries import column_hints, needs_numbers, prepare
-from crdtmesh.sdk.sql.query_words import Parameters
 from crdtmesh.sdk.sql.sql_tables import Entry, SqlTables
 
 DELETED: Final = sentinel("DELETED")

@@ -8,8 +8,8 @@ import sqlite3
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from crdtmesh.sdk.sql.query_operands import Comparison, Operands, Span
-from crdtmesh.sdk.sql.query_words import BOUNDARIES, Words
+from crdtmesh.common.sqlite_operands import Comparison, Operands, Span
+from crdtmesh.common.sqlite_words import BOUNDARIES, Words
 from crdtmesh.sdk.sql.row_table import RowTable
 from crdtmesh.sdk.sql.sql_table import SqlTable
 

@@ -11,9 +11,9 @@ import re
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any, Final
 
+from crdtmesh.common.sqlite_operands import Operands, Span
+from crdtmesh.common.sqlite_words import BOUNDARIES, Words
 from crdtmesh.common.state_formats import TIME, Shape
-from crdtmesh.sdk.sql.query_operands import Operands, Span
-from crdtmesh.sdk.sql.query_words import BOUNDARIES, Words
 from crdtmesh.sdk.sql.sql_table import SqlTable
 
 # The functions that can return one of their arguments, or its value in another row.

@@ -14,12 +14,12 @@ from typing import Any, Final
 
 from crdtmesh.common.entry_keys import INSTANCE_SEPARATOR, split_entry_key
 from crdtmesh.common.sqlite_collations import ZoneCheck, add_value_collations
+from crdtmesh.common.sqlite_strftime import add_comparable_function
 from crdtmesh.common.sqlite_values import quoted, scalar_cell
 from crdtmesh.common.state_formats import StateFormat
 from crdtmesh.crdts.maps.row import ROW_TYPE
 from crdtmesh.sdk.sql.row_table import RowTable
 from crdtmesh.sdk.sql.sql_table import OWN, SqlTable, ValueRules, free_name
-from crdtmesh.sdk.sql.strftime import add_comparable_function
 
 APPLICATION_ID: Final = 0x6D657368
 """Marks a file as a mirror, so that another program's database is never overwritten."""

@@ -10,8 +10,8 @@ from decimal import Decimal
 from typing import Any, Final
 
 from crdtmesh.common.formatted_text import decimal_key, is_decimal
+from crdtmesh.common.sqlite_words import BOUNDARIES, COMPARISONS, Words
 from crdtmesh.common.state_formats import DECIMAL, Shape
-from crdtmesh.sdk.sql.query_words import BOUNDARIES, COMPARISONS, Words
 
 _ARITHMETIC: Final = frozenset("+-*/")
 _NUMERIC_FUNCTIONS: Final = frozenset({"sum", "total", "avg", "count", "round", "abs"})

@@ -37,6 +37,10 @@ CONDITIONS = [
     "coalesce(due, updated_at) = datetime('2026-01-02T03:04:05')",
     "due BETWEEN date('2026-01-02') AND '2026-01-02 03:05' AND updated_at < CURRENT_TIMESTAMP",
     "unixepoch(due) > 5 AND tags != '[]' AND stock_list.size IN ('LARGE') AND tags ->> 0 = 'x'",
+    "strftime('%d', due) = 2 AND strftime('%d', due) = '02'",
+    "strftime('%s', due) BETWEEN :least + 1767323045 AND 1767323045",
+    "strftime('%s', due) > strftime('%s', '1990-01-01')",
+    "sku IN (SELECT sku FROM (SELECT sku, strftime('%H', due) AS hour FROM stock_list) WHERE hour IN (3, 4))",
     r"stock_list.\"count\" = 7",
     r"\"sku\" = \"full\" AND size IN (\"LARGE\", \"SMALL\") AND sku LIKE \"f%\" AND sku || \"!\" = 'full!'",
 ]

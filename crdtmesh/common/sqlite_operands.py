@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from crdtmesh.sdk.sql.query_words import BOUNDARIES, COMPARISONS, Words
+from crdtmesh.common.sqlite_words import BOUNDARIES, COMPARISONS, Words
 
 ARITHMETIC: Final = frozenset({"+", "-", "*", "/", "%", "&", "|", "<<", ">>"})
 

@@ -14,9 +14,9 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
 
 from crdtmesh.common.sqlite_collations import SECONDS_COLLATION
+from crdtmesh.common.sqlite_operands import ARITHMETIC, Comparison, Operands, Span
+from crdtmesh.common.sqlite_words import Parameters, Words
 from crdtmesh.common.state_formats import NUMBER
-from crdtmesh.sdk.sql.query_operands import ARITHMETIC, Comparison, Operands, Span
-from crdtmesh.sdk.sql.query_words import Words
 
 TEXT_AND_NUMBER: Final = "this format of strftime returns text, which SQLite finds greater than any number; use text"
 UNSUPPORTED: Final = (
@@ -69,6 +69,22 @@ _MAYBE_NUMBERS: Final = (_Kind.UNKNOWN, _Kind.DERIVED)
 def add_comparable_function(database: sqlite3.Connection) -> None:
     """Defines the function of a `Rewriting` for a connection."""
     database.create_function(_FUNCTION, -1, _comparable, deterministic=True)
+
+
+def rewritten(query: str, parameters: Parameters) -> str:
+    """Returns a query with the annotations of a `Rewriting`, for a caller that adds none of its own.
+
+    Raises:
+        sqlite3.OperationalError: as for `Rewriting`.
+    """
+    if "strftime" not in query.lower():
+        return query
+    words = Words(query)
+    added = Rewriting(words, words.parameters(parameters), {})
+    for at, match in reversed([*enumerate(words.matches)]):
+        token = f"{added.before.get(at, '')}{match[0]}{added.after.get(at, '')}"
+        query = query[: match.start()] + token + query[match.end() :]
+    return query
 
 
 def _comparable(value: Any, *others: Any) -> Any:
