@@ -182,16 +182,16 @@ def test_retry_on_a_removed_entry_returns_an_empty_value_and_creates_no_entry() 
 
 @pytest.mark.long
 @pytest.mark.slow
-def test_ids_of_a_key_are_bounded() -> None:
+def test_set_of_ids_is_bounded_and_no_id_is_forgotten() -> None:
     mesh = Mesh("a")
     count = OPERATION_IDS_PER_KEY_MAX + PRUNE_EVERY
     for number in range(count + 5):
         once(mesh, "a", f"{number}", after_ms=number)
         kept = mesh.value("a", ids_key(STOCK))
         assert isinstance(kept, tuple)
-        assert min(number + 1, OPERATION_IDS_PER_KEY_MAX) <= len(kept) <= count
-    assert once(mesh, "a", f"{5 + PRUNE_EVERY}", after_ms=count).event is None, "an id within the limit is kept"
-    assert once(mesh, "a", "0", after_ms=count).event is not None, "the oldest id was evicted"
+        assert len(kept) <= count
+    assert [] == [number for number in range(count + 5) if once(mesh, "a", f"{number}", after_ms=count).event]
+    assert count + 5 == mesh.value("a", STOCK)
 
 
 def test_cost_of_an_update_does_not_grow_with_the_stored_ids(monkeypatch: pytest.MonkeyPatch) -> None:
