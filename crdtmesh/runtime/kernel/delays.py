@@ -6,6 +6,7 @@ due at whichever comes first. The deadline is only in memory. The stored time ne
 have been the mistake, and its correction would then make the call early.
 """
 
+import sys
 from collections.abc import Callable, Mapping
 from typing import Final
 
@@ -55,6 +56,14 @@ class Delays:
         """Returns the next deadline by the monotonic clock, or None."""
         at_ms = self._deadlines.next_due()
         return None if at_ms is None else at_ms * _MS_NS - self._suspended_ns
+
+    def next_work_ns(self, is_stored: Callable[[EntryKey], bool]) -> int | None:
+        """Like `next_ns`, but leaves out the calls that a turn requested and did not store. No tick awaits them."""
+        first = self._deadlines.first()
+        if first is None or is_stored(first[1]):
+            return self.next_ns()
+        times_ms: list[int] = [*map(self._deadlines.rank_of, filter(is_stored, self._deadlines.front(sys.maxsize)))]
+        return min(times_ms) * _MS_NS - self._suspended_ns if times_ms else None
 
     def _uptime_ms(self) -> int:
         return (self._now_ns() + self._suspended_ns) // _MS_NS
