@@ -114,6 +114,7 @@ NODE_DUTIES = {
     **because("it forwards calls", "remote replies, remote calls, remote probes, remote window, remote {system}"),
     **because("it uses the node's identity files", "identity, renewal, revocations, revoked tokens, trust exchange"),
     **because("it follows the files and the address of this machine", "page certificate, page files, page url"),
+    **because("a revocation that it lacks only delays it", "page revocations"),
     **because("it follows gossip", "membership, own tag, own address, remembered peers, absent members"),
     **because("it monitors", "health, health checks, readiness, projection lag, store, store test, host-process"),
 }

@@ -17,6 +17,6 @@ from gossip.recorder import Recorder
     ],
 )
 def test_rejection_warns_unless_a_restart_or_power_cut_causes_it(reason, level, caplog):
-    caplog.set_level(logging.INFO)
+    caplog.set_level(logging.INFO, "gossip")
     Recorder(None).record(PacketRejected(RejectReason(reason), None, ""), local_health=0)
     assert [level] == [record.levelname for record in caplog.records]

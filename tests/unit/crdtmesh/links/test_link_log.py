@@ -19,7 +19,7 @@ from crdtmesh.links.states import Closed
     ],
 )
 def test_closed_link_warns_unless_its_peer_was_only_absent(reason, level, caplog):
-    caplog.set_level(logging.INFO)
+    caplog.set_level(logging.INFO, "crdtmesh")
     connection = SimpleNamespace(peer_name="n2", peer_host="192.0.2.2")
     LinkLog().closed(connection, Closed(CloseReason(reason), "", was_up=True, by_peer=False))
     assert [level] == [record.levelname for record in caplog.records]
