@@ -84,8 +84,10 @@ async def table(world: World) -> None:
     for machine in world.machines:
         rows = [entry.value async for entry in machine.client.state.list("shop", parent="parcels")]
         assert not (fragments := [row for row in rows if row.keys() != {"id", "note"}]), fragments
-        selected = await machine.client.table("shop", "parcels").select(("note", "=", "packed"))
-        packed = [row["id"] for row in selected]
+        packed = [row["id"] for row in rows if row["note"] == "packed"]
+        if world.has_new_commands:  # the previous release has no queries
+            selected = await machine.client.table("shop", "parcels").select(("note", "=", "packed"))
+            assert sorted(packed) == sorted(row["id"] for row in selected), f"{machine.name}: the query differs"
         assert not (found := [*world.model.books["parcels"].differences(packed)]), f"{machine.name}: {found}"
 
 
