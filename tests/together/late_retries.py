@@ -1,4 +1,4 @@
-"""The event `late_retries`: work takes effect, fails, and runs again after other calls have displaced its ids."""
+"""The event `late_retries`: work takes effect, fails, and runs again after many other calls with ids."""
 
 from __future__ import annotations
 
@@ -34,7 +34,8 @@ async def late_retries(world: World, _: Clients) -> None:
     await until("jam", functools.partial(client.invoke, "shop", PRINTER, "jam", False))
     outcome = await _sell(client, by_client)
     letters = [row for row in await _own_work(client) if row.phase == "given up"]
-    if outcome != "unknown" or len(letters) != 4:
+    # Until the upgrade gate has latched, a busy key forgets the id, and the retry can't learn what the route did.
+    if outcome != ("applied" if world.has_new_commands else "unknown") or len(letters) != 4:
         raise Finding("late retries", f"the client's retry was {outcome}; dead letters: {letters}")
     await operator.run("calls", "retry", *[letter.id for letter in letters])
     async with world.random.choice(world.machines).hosting("annex"):
