@@ -21,22 +21,33 @@ type reference struct {
 	kind    reflect.Type
 }
 
-// rememberedContent is what a reference held.
+// changedRowsMax limits the rows for which one reference has a hash of their own, because a program may put a map or a
+// buffer that lives forever into any number of rows. A thousand take about 100 KB.
+const changedRowsMax = 1000
+
+// rememberedContent is what a reference held. The hash 0 means unknown, and so always counts as changed.
 type rememberedContent struct {
-	target weak.Pointer[byte] // nil once the address may belong to something else
-	row    string             // the system, table and key of the first row that had it
-	hash   uint64             // for that row
-	// The program may put it into any number of further rows, so these have one hash. It is 0 once their contents have
-	// differed, so that it always counts as changed.
-	othersHash uint64
-	hasOthers  bool
+	target  weak.Pointer[byte] // nil once the address may belong to something else
+	hash    uint64             // for all rows that are not in changed
+	changed map[string]uint64  // for the rows that got another content, by system, table and key
 }
 
-func (c rememberedContent) hashFor(row string) uint64 {
-	if row == c.row {
-		return c.hash
+func (c *rememberedContent) hashFor(row string) uint64 {
+	if hash, found := c.changed[row]; found {
+		return hash
 	}
-	return c.othersHash
+	return c.hash
+}
+
+func (c *rememberedContent) setHash(row string, hash uint64) {
+	if _, found := c.changed[row]; !found && len(c.changed) == changedRowsMax {
+		c.hash = 0
+		return
+	}
+	if c.changed == nil {
+		c.changed = map[string]uint64{}
+	}
+	c.changed[row] = hash
 }
 
 // rowMemory belongs to the process, because tables are often made for one request.
@@ -46,8 +57,8 @@ var rowMemory = struct {
 	contents map[reference]rememberedContent
 }{seed: maphash.MakeSeed(), contents: map[reference]rememberedContent{}}
 
-// rememberRow records the references of a struct that has been read or written. Unless the node is known to have
-// this content, a reference keeps its earlier record, so that a later Save still writes its change.
+// rememberRow records the references of a struct that has been read or written. Unless the node is known to have this
+// content, a reference that has changed becomes unknown for this row, so that a later Save writes it.
 func rememberRow(name string, row any, isStored bool) {
 	for holder, value := range referencesIn(reflect.ValueOf(row)) {
 		key, hash := referenceOf(holder), hashOf(value)
@@ -55,15 +66,12 @@ func rememberRow(name string, row any, isStored bool) {
 		content := rowMemory.contents[key]
 		switch {
 		case content.target.Value() == nil:
-			target := trackReference(key, (*byte)(holder.UnsafePointer()))
-			content = rememberedContent{target: target, row: name, hash: hash, othersHash: hash}
-		case !isStored:
-		case content.row == name:
-			content.hash = hash
-		case !content.hasOthers:
-			content.othersHash, content.hasOthers = hash, true
-		case content.othersHash != hash:
-			content.othersHash = 0
+			content = rememberedContent{target: trackReference(key, (*byte)(holder.UnsafePointer())), hash: hash}
+		case content.hashFor(name) == hash:
+		case isStored:
+			content.setHash(name, hash)
+		default:
+			content.setHash(name, 0)
 		}
 		if content.target.Value() != nil {
 			rowMemory.contents[key] = content
@@ -93,8 +101,9 @@ func changedInPlace(row string, field reflect.Value) bool {
 	for holder, value := range referencesIn(field) {
 		rowMemory.Lock()
 		content := rowMemory.contents[referenceOf(holder)]
+		hash := content.hashFor(row)
 		rowMemory.Unlock()
-		if content.target.Value() != nil && content.hashFor(row) != hashOf(value) {
+		if content.target.Value() != nil && hash != hashOf(value) {
 			return true
 		}
 	}

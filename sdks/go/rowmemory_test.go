@@ -3,8 +3,10 @@ package crdtmesh
 import (
 	"context"
 	"math/big"
+	"reflect"
 	"runtime"
 	"slices"
+	"strconv"
 	"testing"
 	"time"
 
@@ -133,6 +135,37 @@ func TestSaveWritesAChangeOnceIfTheRowHasACopyUnderAnotherKey(t *testing.T) {
 		if found := save(row, row); !slices.Equal(expected, found) {
 			t.Errorf("expected %v, got %v", expected, found)
 		}
+	}
+}
+
+func TestSaveWritesASharedChangeOnceToEachRow(t *testing.T) {
+	table, save := savedTable(t)
+	for _, rule := range []InsertRule{RefuseExisting, KeepExisting} { // the node reports that it has kept all rows
+		rows := slices.Repeat([]savedCustomer{newSavedCustomer("c1")}, 3)
+		rows[1].ID, rows[2].ID = "c2", "c3"
+		if _, err := table.IfExists(rule).InsertMany(t.Context(), rows); err != nil {
+			t.Fatal(err)
+		}
+		rows[0].Marks["late"]++
+		for _, expected := range [][]string{{"marks"}, nil} {
+			for _, row := range rows {
+				if found := save(row, row); !slices.Equal(expected, found) {
+					t.Errorf("%s, %s: expected %v, got %v", rule, row.ID, expected, found)
+				}
+			}
+		}
+	}
+}
+
+func TestRowsBeyondTheLimitOfAReferenceAlwaysCountAsChanged(t *testing.T) {
+	marks := map[string]int{}
+	for i := range changedRowsMax + 2 {
+		marks["late"] = i
+		rememberRow(strconv.Itoa(i), marks, true)
+	}
+	marks["late"] = 0
+	if !changedInPlace(strconv.Itoa(changedRowsMax+1), reflect.ValueOf(marks)) {
+		t.Error("expected a change of the last row")
 	}
 }
 
