@@ -35,6 +35,7 @@ _NUMERIC_TEXT: Final = re.compile(r" ?-?\d{1,18}(\.\d*)?", re.ASCII)
 _NUMERIC_FUNCTIONS: Final = frozenset(
     {"abs", "avg", "count", "instr", "julianday", "length", "round", "sum", "total", "unixepoch"}
 )
+_TEXT_FUNCTIONS: Final = frozenset({"date", "datetime", "lower", "substr", "substring", "time", "trim", "upper"})
 # The functions that return one of their arguments.
 _CHOOSING_FUNCTIONS: Final = frozenset(
     {"coalesce", "first_value", "ifnull", "lag", "last_value", "lead", "max", "min", "nth_value"}
@@ -71,8 +72,8 @@ def add_comparable_function(database: sqlite3.Connection) -> None:
     database.create_function(_FUNCTION, -1, _comparable, deterministic=True)
 
 
-def rewritten(query: str, parameters: Parameters) -> str:
-    """Returns a query with the annotations of a `Rewriting`, for a caller that adds none of its own.
+def rewritten(query: str, parameters: Parameters, columns: Mapping[str, str]) -> str:
+    """Returns a query on typed tables with the annotations of a `Rewriting`, for a caller that adds none of its own.
 
     Raises:
         sqlite3.OperationalError: as for `Rewriting`.
@@ -80,7 +81,8 @@ def rewritten(query: str, parameters: Parameters) -> str:
     if "strftime" not in query.lower():
         return query
     words = Words(query)
-    added = Rewriting(words, words.parameters(parameters), {})
+    columns = {**columns, **dict.fromkeys(words.own_columns(), "")}
+    added = Rewriting(words, words.parameters(parameters), columns, is_typed=True)
     for at, match in reversed([*enumerate(words.matches)]):
         token = f"{added.before.get(at, '')}{match[0]}{added.after.get(at, '')}"
         query = query[: match.start()] + token + query[match.end() :]
@@ -103,6 +105,7 @@ class Rewriting:
     Args:
         values: from `Words.parameters`.
         columns: the `Shape.kind` of the tables' fields, by name in lower case.
+        is_typed: each column that has a kind also has an affinity, and holds text unless its kind is `NUMBER`.
 
     Attributes:
         before, after: the text to insert before and after tokens, by their position.
@@ -111,12 +114,15 @@ class Rewriting:
         sqlite3.OperationalError: a comparison can't be converted, and might find the wrong rows.
     """
 
-    def __init__(self, words: Words, values: Mapping[int, Any], columns: Mapping[str, str]) -> None:
+    def __init__(
+        self, words: Words, values: Mapping[int, Any], columns: Mapping[str, str], *, is_typed: bool = False
+    ) -> None:
         self.before: dict[int, str] = {}
         self.after: dict[int, str] = {}
         self._words = words
         self._values = values
-        self._names = {name: _kind_of_field(kind) for name, kind in columns.items()}
+        self._typed = {name for name, kind in columns.items() if is_typed and kind}
+        self._names = {name: _kind_of_field(kind, is_typed=name in self._typed) for name, kind in columns.items()}
         self._wrapped: set[Span] = set()
         self._aliases_of_seconds: set[str] = set()
         if "strftime" not in words.all:
@@ -181,7 +187,8 @@ class Rewriting:
                 _refuse_if({_Kind.DIGITS, _Kind.NUMBER} <= kinds, UNSUPPORTED)
         if "using" in words.all or "natural" in words.all:
             aliases = {name for name, span in self._operands.definitions() if self._kind(span) is _Kind.DIGITS}
-            _refuse_if(any(self._names[name] is _Kind.DERIVED for name in aliases), UNSUPPORTED)
+            # SQLite itself converts what is joined with a column that has an affinity.
+            _refuse_if(any(self._names[name] is _Kind.DERIVED for name in aliases - self._typed), UNSUPPORTED)
 
     def _ordered_seconds(self) -> Iterator[Span]:
         """Yields the expressions whose collation decides how `ORDER BY`, `min` or `max` orders Unix seconds."""
@@ -280,7 +287,8 @@ class Rewriting:
 
     def _kind(self, span: Span, depth: int = 0) -> _Kind:
         words, operands = self._words, self._operands
-        first, last = span = operands.bare(span)
+        span = operands.bare(span)
+        first = span.first
         if (results := operands.results(span)) and depth < _DEPTH_MAX and len(results[0]) == 1:
             return _either(self._kind(columns[0], depth + 1) for columns in results)
         if operands.operand_at(first) == span:
@@ -289,11 +297,13 @@ class Rewriting:
                 return _Kind.NUMBER
             if not operators and (kind := self._kind_of_term(span)) is not None:
                 return kind
-        is_derived = any(
-            words[at] == "strftime" or self._kind_of_name(at) in (*_CONVERTED, _Kind.DATE)
-            for at in range(first, last + 1)
+        return _Kind.DERIVED if self._is_derived(span) else _Kind.UNKNOWN
+
+    def _is_derived(self, span: Span) -> bool:
+        return any(
+            self._words[at] == "strftime" or self._kind_of_name(at) in (*_CONVERTED, _Kind.DATE)
+            for at in range(span.first, span.last + 1)
         )
-        return _Kind.DERIVED if is_derived else _Kind.UNKNOWN
 
     def _kind_of_term(self, span: Span) -> _Kind | None:
         words, (first, last) = self._words, span
@@ -306,6 +316,8 @@ class Rewriting:
             return None
         if (text := self._format_at(first)) is not None:
             return _Kind.DIGITS if _NUMERIC_FORMAT.fullmatch(text) else _Kind.DATE
+        if words[first] in _TEXT_FUNCTIONS and not self._is_derived(span):
+            return _Kind.TEXT
         is_numeric_cast = words[first] == "cast" and words[last - 2] == "as" and not _TEXT_TYPE.search(words[last - 1])
         return _Kind.NUMBER if is_numeric_cast or words[first] in _NUMERIC_FUNCTIONS else None
 
@@ -315,8 +327,10 @@ class Rewriting:
         return self._names.get(self._words.name(at), _Kind.UNKNOWN)
 
 
-def _kind_of_field(kind: str) -> _Kind:
-    return _Kind.NUMBER if kind == NUMBER else _Kind.UNKNOWN
+def _kind_of_field(kind: str, *, is_typed: bool) -> _Kind:
+    if kind == NUMBER:
+        return _Kind.NUMBER
+    return _Kind.TEXT if is_typed else _Kind.UNKNOWN
 
 
 def _either(kinds: Iterable[_Kind]) -> _Kind:

@@ -63,6 +63,7 @@ class Database:
         sqlite_strftime.add_comparable_function(connection)
         self._tables = {spec.actor: ProjectionTable(connection, self._pool, spec) for spec in tables}
         self._views = {(view.actor, view.action): view for view in views}
+        self._kinds = {view.method: self._column_kinds(view) for view in self._views.values()}
         self._mappings: dict[str, list[tuple[int, Any, str, type | None]]] = {}
         self._deadline_s: float | None = None
         connection.set_authorizer(lambda *asked: sqlite3.SQLITE_OK if self._deadline_s is None else only_reads(*asked))
@@ -71,6 +72,14 @@ class Database:
     def close(self) -> None:
         """Frees the database."""
         self._connection.close()
+
+    def _column_kinds(self, view: ViewSpec) -> dict[str, str]:
+        """Returns the `ProjectionTable.kinds` of the tables that a view reads; empty where two of them differ."""
+        kinds: dict[str, str] = {}
+        for actor in view.reads:
+            for name, kind in self._tables[actor].kinds.items():
+                kinds[name] = kind if kinds.get(name, kind) == kind else ""
+        return kinds
 
     def _is_late(self) -> bool:
         return self._deadline_s is not None and time.monotonic() > self._deadline_s
@@ -131,7 +140,7 @@ class Database:
         bound |= {LIMIT_PARAMETER: size, OFFSET_PARAMETER: (page[0] - 1) * size}
         self._deadline_s, cursor = deadline_s, self._connection.cursor()
         try:
-            cursor.execute(sqlite_strftime.rewritten(view.sql, bound), bound)
+            cursor.execute(sqlite_strftime.rewritten(view.sql, bound, self._kinds[view.method]), bound)
             return self._response(view, GetMessageClass(method.output_type)(), cursor)
         except sqlite3.DataError, MemoryError:
             raise QueryFailed("LIMIT_REACHED", f"the query of {view.action} needs too much memory") from None

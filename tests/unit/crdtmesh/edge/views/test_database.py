@@ -41,6 +41,11 @@ CONDITIONS = [
     "strftime('%s', due) BETWEEN :least + 1767323045 AND 1767323045",
     "strftime('%s', due) > strftime('%s', '1990-01-01')",
     "sku IN (SELECT sku FROM (SELECT sku, strftime('%H', due) AS hour FROM stock_list) WHERE hour IN (3, 4))",
+    "count IN (SELECT strftime('%d', due, '+5 days') FROM stock_list)",
+    "count = 7 AND name NOT IN (SELECT strftime('%Y', '2026-01-02'))",
+    "date(due) IN (SELECT max(strftime('%Y-%m-%d', due)) FROM stock_list)",
+    "count < 9 AND EXISTS (SELECT strftime('%Y-%m-%d', count, 'unixepoch') AS count)",
+    "sku IN (SELECT sku FROM stock_list JOIN (SELECT strftime('%d', '2026-01-07') AS count) USING (count))",
     r"stock_list.\"count\" = 7",
     r"\"sku\" = \"full\" AND size IN (\"LARGE\", \"SMALL\") AND sku LIKE \"f%\" AND sku || \"!\" = 'full!'",
 ]
