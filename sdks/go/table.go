@@ -286,7 +286,7 @@ func (t Table[T]) entry(key any) (Key, error) {
 func (t Table[T]) key(id *wire.Data) (Key, error) {
 	_, isInteger := id.GetKind().(*wire.Data_Integer)
 	if !isInteger && id.GetText() == "" {
-		return Key{}, t.invalid(fmt.Errorf("expected text or an integer in %s, got %#.64v", t.rows.key, fromData(id)))
+		return Key{}, t.invalid(fmt.Errorf("expected text or an integer in %s, got %.64s", t.rows.key, fmt.Sprintf("%#v", fromData(id))))
 	}
 	key := t.entries.prefix
 	key.key += fmt.Sprint(fromData(id))
