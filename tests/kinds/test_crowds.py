@@ -21,6 +21,11 @@ class Ledger:
     async def book(self, ctx: Context) -> None:
         ctx.state["count"] = ctx.state.get("count", 0) + 1
 
+    @listens("transfers")
+    async def book_slowly(self, ctx: Context) -> None:
+        await asyncio.sleep(0.002)  # instant turns are pipelined, and end a backlog within a few round trips
+        await self.book(ctx)
+
     @action
     def count(self, ctx: Context) -> int:
         return ctx.state.get("count", 0)
@@ -120,7 +125,7 @@ def test_busy_actor_does_not_delay_the_quorum_writes_of_a_peer():
         client = cluster.client("n1")
         await client.actor(Ledger, "ledger").count()
         await client.pause_calls("shop", "ledger")
-        await asyncio.gather(*[client.publish("shop", "payments", keep=True) for _ in range(400)])
+        await asyncio.gather(*[client.publish("shop", "transfers", keep=True) for _ in range(400)])
         usual_s = await longest_write_s(cluster)
         await client.resume_calls("shop", "ledger")
         assert await longest_write_s(cluster) < usual_s + LINGER_NS_MAX / 1e9 / 4

@@ -1,7 +1,7 @@
 """Group commit for a busy single-writer actor.
 
-Its turns with operation ids run one at a time, so each would commit the whole state, with up to 1,024 ids. While such
-an actor has a queue and answers promptly, the node postpones its commit, and the writes coalesce.
+A turn with an operation id that cannot be pipelined waits for those in flight, so each would commit the whole state.
+While such an actor has a queue and answers promptly, the node postpones its commit, and the writes coalesce.
 """
 
 from typing import Final
