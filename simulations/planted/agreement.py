@@ -156,7 +156,7 @@ def answer_under_any_voter_list(patch: Patch) -> None:
 PLANTED: Sequence[Planted] = (
     Planted(answer_under_any_voter_list, scenario="confirmed_under_an_old_list"),
     Planted(deny_what_was_refused, history=history, first=2),
-    Planted(forget_promises_in_a_crash, history=history, first=29),
+    Planted(forget_promises_in_a_crash, history=history, first=256),
     Planted(keep_operation_ids_beside_the_value, history=history, first=27),
     Planted(leave_nothing_of_what_was_removed, scenario="removed_before_an_old_write_came"),
     Planted(lose_what_was_written_before_the_agreement, scenario="written_before_it_was_agreed"),
