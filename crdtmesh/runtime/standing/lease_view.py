@@ -56,6 +56,13 @@ class LeaseView:
         return self.state is LeaseState.CURRENT
 
     @property
+    def may_finish_work(self) -> bool:
+        """Whether the lease is current, or only withheld. That holds back new tasks, but not those that have begun."""
+        now_ns, lease = self._now_ns(), self._lease
+        lease.want(now_ns)
+        return lease.state is LeaseState.CURRENT and now_ns < lease.until_ns
+
+    @property
     def lacks_majority(self) -> bool:
         """Whether no majority answers. That is not yet so if the lease was only unused, or the node is catching up."""
         return not self.is_current and max(self._lease.until_ns, self._lease.waking_until_ns) <= self._now_ns()

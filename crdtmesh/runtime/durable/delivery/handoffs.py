@@ -168,7 +168,7 @@ class Handoffs:
     def asked(self, request: Received) -> Response:
         """Answers a peer's `HANDOFF`. A node that cannot finish its tasks, or waits itself, must not hold others up."""
         actor = request.actor
-        if actor in self._waits or not self._lease.is_current:
+        if actor in self._waits or not self._lease.may_finish_work:  # the asker's own return may withhold the lease
             return Response()
         if self._in_doubt.has_write_of(actor):  # only the actor's new node can decide it, so both would wait forever
             return Response()
