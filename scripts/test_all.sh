@@ -34,14 +34,15 @@ stage "slow unit tests" pytest -n logical --dist worksteal -m "slow and not long
 stage "contract, conformance, interop" \
     pytest -n logical --dist loadscope --no-loadscope-reorder "${NOT_LONG[@]}" tests/interop tests/contract tests/conformance
 stage "e2e" e2e "${NOT_LONG[@]}" tests/together tests/e2e "${QUICK_E2E[@]/#/--ignore=}"
+# The browser tests run one at a time, so the next stages use the other core.
+beside web env PYTHON="$(realpath -s "$PYTHON")" tests/page/run.sh
 stage "stores" e2e "${NOT_LONG[@]}" tests/stores
 stage "previous release, planted check" "$PYTHON" -m tests.previous --planted
-beside web env PYTHON="$(realpath -s "$PYTHON")" tests/page/run.sh
 stage "kubernetes" kubernetes
 stage "examples" pytest examples/shop examples/farm examples/restaurant
 stage "ordinary programs" pytest -n logical --dist worksteal "${NOT_LONG[@]}" tests/programs
-stage "web UI" finish web
 stage "phones" env PYTHON="$(realpath -s "$PYTHON")" tests/page/phones/run.sh
+stage "web UI" finish web
 stage "sdks" sdks
 stage "editors" finish editors
 stage "slow seeds" finish seeds
