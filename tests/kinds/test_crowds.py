@@ -21,11 +21,6 @@ class Ledger:
     async def book(self, ctx: Context) -> None:
         ctx.state["count"] = ctx.state.get("count", 0) + 1
 
-    @listens("transfers")
-    async def book_slowly(self, ctx: Context) -> None:
-        await asyncio.sleep(0.002)  # instant turns are pipelined, and end a backlog within a few round trips
-        await self.book(ctx)
-
     @action
     def count(self, ctx: Context) -> int:
         return ctx.state.get("count", 0)
@@ -111,6 +106,15 @@ def test_busy_actor_shares_its_commits_unless_a_client_waits():
 
 @pytest.mark.long
 def test_busy_actor_does_not_delay_the_quorum_writes_of_a_peer():
+    slow = System("shop")
+
+    @slow.actor("ledger", state=dict)
+    class SlowLedger(Ledger):
+        @listens("payments")
+        async def book(self, ctx: Context) -> None:
+            await asyncio.sleep(0.002)  # instant turns are pipelined, and end a backlog within a few round trips
+            await super().book(ctx)
+
     async def longest_write_s(cluster):
         """Writes at both nodes, because either may own the actor. Returns virtual time."""
         loop, times_s = asyncio.get_running_loop(), []
@@ -123,12 +127,12 @@ def test_busy_actor_does_not_delay_the_quorum_writes_of_a_peer():
 
     async def scenario(cluster):
         client = cluster.client("n1")
-        await client.actor(Ledger, "ledger").count()
+        await client.actor(SlowLedger, "ledger").count()
         await client.pause_calls("shop", "ledger")
-        await asyncio.gather(*[client.publish("shop", "transfers", keep=True) for _ in range(400)])
+        await asyncio.gather(*[client.publish("shop", "payments", keep=True) for _ in range(400)])
         usual_s = await longest_write_s(cluster)
         await client.resume_calls("shop", "ledger")
         assert await longest_write_s(cluster) < usual_s + LINGER_NS_MAX / 1e9 / 4
         assert 0 < (await client.state.get("shop", "ledger")).value["count"] < 400
 
-    simulate(scenario, system, nodes=2)
+    simulate(scenario, slow, nodes=2)
