@@ -134,6 +134,8 @@ func (t Table[T]) Update(ctx context.Context, key any, fields map[string]any, op
 
 // Save writes the fields in which row differs from was, so that edits which arrived since that read survive. The two
 // may share a slice, a map or a pointer, if a table has read or written was. It fails if the node has no such row.
+// If one slice, map or pointer has been changed for more than 1,000 rows, Save of the further rows always writes that
+// field, and so may undo a concurrent edit of it. Give each row its own copy.
 func (t Table[T]) Save(ctx context.Context, row, was T, options ...StateOption) error {
 	old, oldErr := t.rows.stored(was)
 	changed, err := t.rows.stored(row)
