@@ -57,10 +57,13 @@ class Median(NamedTuple):
 
 
 def median(rounds: Sequence[Round], figure: Figure, setting: str) -> Median | None:
-    """Returns None if the setting has no round of the figure, or if a round reached the time limit."""
+    """Returns None if the setting has no finished round of the figure, or if one of crdtmesh reached the time limit.
+
+    Leaving out an unfinished round improves the median, so only Pekko gets that benefit.
+    """
     found = _rounds_of(rounds, figure.row, setting)
     values = [each.figures[figure.field] for each in found if each.figures is not None]
-    if not found or len(values) < len(found):
+    if not values or (len(values) < len(found) and setting not in _PEKKO):
         return None
     return Median(statistics.median(values), setting, len(values), (min(values), max(values)))
 
@@ -102,7 +105,7 @@ def notes(rounds: Sequence[Round]) -> str:
     rows = {figure.row: f'"{figure.title.removesuffix(", s")}"' for figure in reversed(FIGURES)}  # by their first line
     for setting, adjective in _PEKKO.items():
         if too_slow := [title for row, title in rows.items() if _reached_limit(rounds, row, setting)]:
-            text += f" With its {adjective} settings, Pekko reached the limit of five minutes in {', '.join(too_slow)}."
+            text += f" With Pekko's {adjective} settings, a round of {', '.join(too_slow)} did not finish."
         if absent := [title for row, title in rows.items() if not _rounds_of(rounds, row, setting)]:
             text += f" Pekko's {adjective} settings were not measured for {', '.join(absent)}."
     return text
@@ -111,7 +114,7 @@ def notes(rounds: Sequence[Round]) -> str:
 def _cell(rounds: Sequence[Round], figure: Figure, found: Median | None, *settings: str) -> str:
     if found is None:
         is_too_slow = any(_reached_limit(rounds, figure.row, setting) for setting in settings)
-        return "over five minutes" if is_too_slow else "not measured"
+        return "unfinished" if is_too_slow else "not measured"
     remarks = [_PEKKO[found.setting]] if found.setting in _PEKKO else []
     if found.rounds < _ROUNDS:
         remarks.append("one round" if found.rounds == 1 else f"{found.rounds} rounds")

@@ -113,11 +113,19 @@ def test_table_shows_medians_and_the_better_setting_of_pekko():
     assert "in flight | not measured | 100 | 400 (default, one round) | ×0.25 |" in table
 
 
-def test_round_that_reached_the_limit_is_published_instead_of_a_median():
-    table = block("pekko", series_of(OURS, "join", 2, 2, 2), series_of(PEKKO_DEFAULT, "join", 250, None))
+@pytest.mark.parametrize(
+    ("ours", "theirs", "cells"),
+    [
+        ((2, 2, 2), (None,), "2 | unfinished | "),
+        ((2, 2, 2), (60, None), "2 | 60 (default, one round) | ×30"),
+        ((2, None), (60, None), "unfinished | 60 (default, one round) | "),
+    ],
+)
+def test_round_that_reached_the_limit_is_published_and_never_favours_crdtmesh(ours, theirs, cells):
+    table = block("pekko", series_of(OURS, "join", *ours), series_of(PEKKO_DEFAULT, "join", *theirs))
 
-    assert "counters, s | 2 | over five minutes |  |" in table
-    assert 'Pekko reached the limit of five minutes in "A join with 100,000 counters".' in table
+    assert f"counters, s | {cells} |" in table
+    assert 'default settings, a round of "A join with 100,000 counters" did not finish.' in table
 
 
 def test_readme_shows_the_merge_once_both_systems_have_a_result():
